@@ -115,7 +115,7 @@ impl Bench {
         Ok(())
     }
 
-    /// The longest single calls while views are taken, live long and are dropped.
+    /// Measures the longest single calls while long-lived views are created and dropped.
     fn pauses(&self) -> Result<(), EngineError> {
         println!("longest calls with four long views at a time");
         let mut engine = MemoryEngine::new();
@@ -146,7 +146,8 @@ impl Bench {
         for view in views {
             longest.of("drop of a view", || drop(view));
         }
-        // The next state arrives while the old one is being taken apart, as with a snapshot.
+        // Load the next state while the old state is still being freed, as when installing a
+        // snapshot.
         for n in 0..self.keys {
             write_key(&mut key, n);
             let value = self.value(n);
@@ -166,7 +167,7 @@ impl Bench {
 
 const KEY_BYTES: usize = 24;
 
-/// `key:` and 20 digits.
+/// Formats `n` as a key: `key:` followed by 20 digits.
 fn write_key(key: &mut [u8; KEY_BYTES], n: u64) {
     let mut rest = n;
     for byte in key.iter_mut().rev() {

@@ -43,21 +43,21 @@ impl Grouping {
     }
 }
 
-/// The background work of an engine; see [`crate::Engine::background`]. The defaults are those of
-/// an engine that has nothing to do.
+/// The background work of an engine; see [`crate::Engine::background`]. The default methods suit an
+/// engine without background work.
 pub trait Background {
-    /// The reads from the device that are needed before all of `needs` are known. `None`: none are
-    /// needed, or the engine holds too much already. The engine may remember what it finds out
-    /// without the device.
+    /// Returns the disk reads that bring all of `needs` into memory. Returns `None` if no read is
+    /// needed, or if the engine already holds too much prefetched data. The engine may cache
+    /// whatever it determines without a disk read.
     fn fetch(&mut self, _needs: &[Prefetch]) -> Option<Fetch> {
         None
     }
 
-    /// Lets the engine keep the ranges of `grouping` that are in use in memory, each as a whole.
-    /// Called before the first batch; it may wait for the device.
+    /// Lets the engine cache the frequently used ranges of `grouping` in full. Called before the
+    /// first batch, and may block on the disk.
     ///
     /// # Errors
-    /// Damage, or a failed device.
+    /// The data is corrupt, or a disk operation failed.
     fn group_keys(&mut self, _grouping: Grouping) -> Result<(), EngineError> {
         Ok(())
     }
@@ -67,12 +67,12 @@ pub trait Background {
         false
     }
 
-    /// Takes in records that another thread has read, unless they may be out of date by now.
+    /// Caches records that another thread has read, unless they may have become stale.
     fn admit(&mut self, _fetched: Fetched) {}
 
-    /// Takes in records that another thread has read for the next batch. Until
-    /// [`Background::release`] they are known without the device, even if the caches drop them.
-    /// False, and nothing is kept, when they may be out of date.
+    /// Pins records that another thread has prefetched for the next batch. They stay in memory
+    /// until [`Background::release`], even if the caches evict them. Returns false, and keeps
+    /// nothing, if they may be stale.
     fn hold(&mut self, fetched: Fetched) -> bool {
         self.admit(fetched);
         true
@@ -81,24 +81,23 @@ pub trait Background {
     /// Drops the records kept by [`Background::hold`]. Call it once their batch is written.
     fn release(&mut self) {}
 
-    /// Work that waits for a device, to be done on another thread; call this until it returns
-    /// `None`. Work of the same kind must be done one after the other; different kinds should run
-    /// side by side.
+    /// Returns a blocking job to run on another thread. Call this until it returns `None`. Jobs of
+    /// the same kind must run sequentially, while different kinds should run concurrently.
     fn take_work(&mut self) -> Option<Work> {
         None
     }
 
-    /// Takes in the results of work on other threads. Call it whenever a piece of work has ended.
+    /// Processes the results of background jobs. Call this whenever a job has finished.
     ///
     /// # Errors
-    /// Damage, or a failed device: the replica must stop. (A full disk is not an error: see
-    /// [`crate::EngineStats::disk_full`].)
+    /// The data is corrupt or a disk operation failed, so the replica must stop. A full disk is not
+    /// an error: see [`crate::EngineStats::disk_full`].
     fn settle(&mut self) -> Result<(), EngineError> {
         Ok(())
     }
 
-    /// False while the next batch should wait for some work to end, because memory is full of
-    /// records that are not durable yet. A batch that is written anyway is accepted.
+    /// Returns false if the next batch should wait for background work, because memory is full of
+    /// records that are not yet durable. A batch that is written anyway is accepted.
     fn has_space(&self) -> bool {
         true
     }
@@ -113,8 +112,8 @@ pub trait Background {
         let _ = is_short;
     }
 
-    /// Keeps the caches to one of `parts` equal parts of those that the process has. Call it
-    /// between batches.
+    /// Limits the engine's caches to one of `parts` equal shares of the process's cache memory.
+    /// Call this between batches.
     fn keep_to(&mut self, parts: u16) {
         let _ = parts;
     }

@@ -8,12 +8,12 @@ use bytes::Bytes;
 use crate::engine::{EngineError, Reader};
 use crate::way::Way;
 
-/// How many records a cursor takes from its layer at once: few at first, since most visits are
-/// short.
+/// The number of records in a cursor's first read from its layer. It is small, because most scans
+/// are short.
 const FIRST_TAKE: usize = 4;
 const TAKE_MAX: usize = 512;
 
-/// Goes through a layer in memory.
+/// An iterator over an in-memory layer, which reads records in chunks.
 pub(crate) struct Cursor<'a> {
     layer: &'a dyn Reader,
     way: Way,

@@ -76,13 +76,13 @@ use crate::read_only::ReadOnlyCopy;
 use crate::way::Way;
 use crate::work::{Fetch, Fetched, Prefetch, Work};
 
-/// Writers must wait once this many times the flush size is in memory and not durable.
+/// Writers must wait once the unflushed data reaches this multiple of the flush size.
 const WAITING_MAX: u64 = 3;
 
-/// Numbers the engines of a process, so that data read for one is never taken for another's.
+/// Numbers the engines of a process, so that data read for one engine is never used by another.
 static ENGINES: AtomicU64 = AtomicU64::new(0);
 
-/// How many keys are looked up side by side.
+/// The number of keys whose lookups are prefetched together.
 const EXPECTED: usize = 16;
 
 /// The overlay is flushed when it takes this many times the flush size of memory, however small its
@@ -103,26 +103,26 @@ fn weight(overlay: &EngineStats) -> u64 {
 pub struct DiskEngine {
     resident: Resident,
     base: Arc<Base>,
-    /// Its part of `whole`, which it shares with the other `parts` of the process.
+    /// This engine's share of `whole`, the options that the process divides among `parts` engines.
     options: DiskOptions,
     whole: DiskOptions,
     parts: u16,
-    /// Caches of another size, for another thread to free.
+    /// Caches that were replaced by a resize, and wait to be freed on another thread.
     replaced: Vec<(RecordCache, Marks)>,
     /// The memory of dropped overlays that is still to be freed. Each queue stays here as long as a
     /// view may add to it.
     garbage: Vec<Reclaim>,
     applied: u64,
     durable: u64,
-    /// The applied index that the flush under way will make durable.
+    /// The applied index that the flush in progress will make durable.
     flushing_applied: u64,
     in_batch: bool,
     busy: Busy,
     wanted: Wanted,
     space: DiskSpace,
     clock: Clock,
-    /// Grows whenever the state of the base or of this engine is replaced: data read before that
-    /// may be out of date.
+    /// Increases whenever the on-disk tree or the engine's state changes, which may make previously
+    /// fetched records stale.
     epoch: u64,
     flushes: u64,
     figures: Figures,
@@ -130,8 +130,8 @@ pub struct DiskEngine {
     note: Vec<u8>,
     failed: Option<EngineError>,
     waited_reads: Cell<u64>,
-    /// The engine is on another thread and a read-only copy answers for it, so its waits for the
-    /// device delay nobody.
+    /// True while the engine is on another thread and a read-only copy serves its reads. Disk reads
+    /// by the engine then delay no client.
     is_away: Cell<bool>,
     /// Counts the views: each of them holds a clone.
     views: Arc<()>,
@@ -195,17 +195,17 @@ impl DiskEngine {
         self.resident.layers().map(|layer| weight(&layer.stats())).sum()
     }
 
-    /// True when the overlay should be flushed: its records fill a table, or it uses most of the
-    /// memory allowed for it. Many small records reach the memory limit long before they fill a
-    /// table. Without that limit, memory could be full ([`Background::has_space`]) with no flush
-    /// under way to free some.
+    /// Returns true if the overlay should be flushed: its records fill a table, or it uses most of
+    /// its memory allowance. Many small records reach the memory limit long before they fill a
+    /// table. Without that limit, memory could be full ([`Background::has_space`]) with no flush in
+    /// progress to free some.
     fn has_grown(&self) -> bool {
         let recent = self.resident.recent.stats();
         let flush_bytes = self.options.flush_bytes;
         recent.payload_bytes >= flush_bytes || weight(&recent) >= GROWN_MAX * flush_bytes
     }
 
-    /// Replaces the base. The old one lives on as long as it has views.
+    /// Replaces the on-disk tree. The old tree stays alive as long as views use it.
     fn replace_base(&mut self, base: Base) {
         self.base.home().retire();
         self.base = Arc::new(base);
@@ -218,7 +218,7 @@ impl DiskEngine {
         self.note.clear();
     }
 
-    /// The keys of `needs` about which memory knows nothing.
+    /// Returns the entries of `needs` that can't be resolved from memory.
     fn missing(&self, needs: &[Prefetch]) -> Vec<Prefetch> {
         let mut missing = Vec::new();
         let is_open = |need: &&Prefetch| {
@@ -237,7 +237,7 @@ impl DiskEngine {
     /// mark if the batch only replaces the key, and in the record cache otherwise. The filters in
     /// memory prove the absence of most new keys. Returns true if a mark or a record was evicted.
     fn record_absent(&mut self, missing: &mut Vec<Prefetch>) -> bool {
-        // The marks don't know yet what an open batch has done.
+        // The marks do not yet reflect the changes of an open batch.
         if missing.is_empty() || self.in_batch {
             return false;
         }
@@ -286,7 +286,7 @@ impl DiskEngine {
         Ok(())
     }
 
-    /// Freezes the present state.
+    /// Returns a view of the current state, which must be between batches.
     fn freeze_all(&self) -> DiskView {
         assert!(!self.in_batch, "a view in the middle of a batch would show half of it");
         self.freeze_as_it_is()
@@ -298,7 +298,7 @@ impl DiskEngine {
         DiskView::new(layers, self.base.pin(), at, known, Arc::clone(&self.views))
     }
 
-    /// Counts a read of the engine itself that had to wait for the device.
+    /// Counts a read that blocked the engine's own thread on the disk.
     fn note_wait(&self) {
         self.waited_reads.set(self.waited_reads.get() + u64::from(!self.is_away.get()));
     }
@@ -401,8 +401,8 @@ impl Engine for DiskEngine {
         if self.resident.base_is_empty.get() && self.resident.flushing.is_none() {
             return self.resident.recent.delete(key);
         }
-        // Elements of queues come and go between two flushes. Their tombstones would hide nothing,
-        // and every visit would have to pass them.
+        // Queue elements are often added and deleted between two flushes. Their tombstones would
+        // hide nothing, and every scan would have to skip them.
         if self.is_absent_below(key)? {
             // The next write of the key must not wait for the device to learn that it is absent.
             if self.resident.ranges.of_key(key).is_none() {
@@ -425,8 +425,8 @@ impl Engine for DiskEngine {
         self.resident.recent.release_savepoint();
     }
 
-    /// Only the overlay's records need restoring. The caches, marks and gaps just forget what they
-    /// know about the changed keys.
+    /// Restores the overlay's records. The caches, marks and gaps only need to forget the changed
+    /// keys.
     fn roll_back(&mut self) {
         let Resident { recent, cache, ranges, marks, gaps, .. } = &mut self.resident;
         recent.roll_back_telling(|key| {
@@ -480,8 +480,8 @@ impl Engine for DiskEngine {
         if !self.base.is_empty() || self.busy.flush || self.busy.compact {
             match self.base.successor() {
                 Ok(base) => self.replace_base(base),
-                // The next put or write reports the error. Nothing is lost by that: the state is
-                // thrown away here.
+                // The next put or write reports the error. The delay loses nothing, because this
+                // call discards the state anyway.
                 Err(error) => self.failed = Some(error),
             }
         }

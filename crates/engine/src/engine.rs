@@ -11,40 +11,40 @@ use crate::background::Background;
 use crate::patch::{Patch, Patched};
 use crate::work::Fetched;
 
-/// Why an engine cannot go on. None of these is sent to a client; after a failure the replica
-/// stops.
+/// An engine error. None of these is sent to a client, and the replica stops after a failure.
 #[derive(Debug, thiserror::Error)]
 pub enum EngineError {
     /// A checksum or a structure is wrong: the replica must fetch its state again from the other
     /// members.
     #[error("engine damaged: {0}")]
     Damage(String),
-    /// The device failed.
+    /// A disk operation failed.
     #[error("engine i/o: {0}")]
     Io(#[from] std::io::Error),
-    /// No failure: the work has stopped on this thread, and the caller does it elsewhere or later.
+    /// The work was abandoned on this thread, and the caller repeats it elsewhere or later. This is
+    /// not a failure.
     #[error("deferred: {0}")]
     Deferred(Deferral),
 }
 
-/// Why work has stopped before its end. An engine itself gives only the first reason; the layers
-/// above it end a command through the same error.
+/// The reason why work was deferred. An engine itself returns only `NotInMemory`. Higher layers use
+/// the other reasons to abort a command through the same error.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Deferral {
-    /// Only the device has the record, and the caller must not wait for it: read from a [`View`] on
+    /// The record is only on disk, and the caller must not block. Read it from a [`View`] on
     /// another thread. See [`Engine::resident`].
     #[error("not in memory")]
     NotInMemory,
-    /// It looks at more records than its thread has time for.
+    /// The work reads more records than its thread's budget allows.
     #[error("over its budget")]
     OverBudget,
-    /// It needs more memory than it was given.
+    /// The work needs more memory than its limit allows.
     #[error("over its memory limit")]
     OverMemory,
-    /// A script runs for longer than its thread has time for.
+    /// A script has run for longer than its thread's budget allows.
     #[error("the script is too slow")]
     ScriptTooSlow,
-    /// Nobody wants the result of a dry run any more, or it can't be cut into pieces.
+    /// The result of a dry run is not needed any more, or the dry run can't be split into pieces.
     #[error("cancelled")]
     Cancelled,
 }
@@ -73,15 +73,15 @@ pub enum Found<'a> {
     Small(&'a [u8]),
     /// A value borrowed from the engine. It can be kept without a copy, by cloning the `Bytes`.
     Lent(&'a Bytes),
-    /// Read for the caller.
+    /// An owned value that was read for the caller.
     Given(Bytes),
-    /// A long value that a trial has changed. Reading it as one slice copies it, so a reader of a
-    /// few bytes uses [`Found::len`], [`Found::front`] and [`Found::part`].
+    /// A long value that a trial execution has changed. Reading it as one slice copies it, so read
+    /// a few bytes with [`Found::len`], [`Found::front`] and [`Found::part`].
     Patched(Arc<Patched>),
 }
 
 impl Found<'_> {
-    /// The value, to keep. Copies a small one.
+    /// Converts the value to owned bytes, which copies a small value.
     #[must_use]
     pub fn into_bytes(self) -> Bytes {
         match self {
@@ -106,7 +106,7 @@ impl Found<'_> {
         if let Self::Patched(patched) = self { patched.len() } else { (**self).len() }
     }
 
-    /// True when it has none.
+    /// Returns true if the value has no bytes.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.len() == 0
@@ -131,7 +131,7 @@ impl Found<'_> {
         }
     }
 
-    /// The same value, borrowed once more.
+    /// Borrows the value without copying it.
     #[must_use]
     pub fn lend(&self) -> Found<'_> {
         match self {
@@ -142,7 +142,7 @@ impl Found<'_> {
         }
     }
 
-    /// The value, to keep, while this one stays usable. Copies a small one.
+    /// Returns the value as owned bytes, which copies a small value.
     #[must_use]
     pub fn to_bytes(&self) -> Bytes {
         match self {
@@ -175,7 +175,7 @@ pub enum Replaced<'a> {
     Absent,
     /// There is a record, and its last put was marked by [`Engine::mark_plain`].
     Plain,
-    /// This record.
+    /// The existing record's value.
     Record(Found<'a>),
 }
 
@@ -190,12 +190,11 @@ pub trait Reader {
     /// The value of `key`.
     ///
     /// # Errors
-    /// Damage or a failed device; a missing key is not an error.
+    /// The data is corrupt, or a disk operation failed. A missing key is not an error.
     fn get(&self, key: &[u8]) -> Result<Option<Found<'_>>, EngineError>;
 
-    /// A hint that these keys will be read or written next. An engine may load what it needs for
-    /// all of them side by side; this never changes an answer. Worth its cost for some 4 to 32 keys
-    /// at a time.
+    /// Hints that these keys will be read or written next, so that the engine can prefetch for all
+    /// of them in parallel. The hint never changes a result, and pays off for about 4 to 32 keys.
     fn expect(&self, _keys: &[&[u8]]) {}
 
     /// A hint that [`Reader::nth`] will be called next with each of these pairs of `from` and
@@ -205,13 +204,13 @@ pub trait Reader {
     /// Visits the records with `from <= key < to` in ascending byte order (`to` empty: to the end).
     ///
     /// # Errors
-    /// Damage or a failed device.
+    /// The data is corrupt, or a disk operation failed.
     fn visit(&self, from: &[u8], to: &[u8], visitor: Visitor<'_>) -> Result<(), EngineError>;
 
     /// Visits the records with `from <= key < to` in descending byte order (`to` empty: from the
     /// last one on).
     ///
-    /// Must: cost no more for what lies beyond the last record that the visitor is shown.
+    /// Must: not cost more because of records beyond the last one that the visitor receives.
     ///
     /// # Errors
     /// As [`Reader::visit`].
@@ -244,7 +243,7 @@ pub trait Reader {
     /// count many in one step, and need not read their values.
     ///
     /// # Errors
-    /// As [`Reader::visit`], and those of `step`.
+    /// As [`Reader::visit`], or `step` fails.
     fn count(&self, from: &[u8], to: &[u8], step: Step<'_>) -> Result<u64, EngineError> {
         count_visited(step, |visitor| self.visit(from, to, visitor))
     }
@@ -271,7 +270,7 @@ pub trait Reader {
     }
 }
 
-/// Counts the records that `visit` shows, and calls `step` once for each.
+/// Counts the records that `visit` yields, and calls `step` once for each.
 pub(crate) fn count_visited(
     step: Step<'_>,
     visit: impl FnOnce(Visitor<'_>) -> Result<(), EngineError>,
@@ -292,7 +291,7 @@ pub trait View: Reader + Send {
     /// The index of the last entry whose batch is in the view.
     fn applied(&self) -> u64;
 
-    /// From now on also remembers the ranges that are visited, for [`Background::hold`].
+    /// Starts remembering the scanned ranges too, for [`Background::hold`].
     fn remember_ranges(&mut self) {}
     /// Returns the records that [`Reader::get`] had to read from the device so far, for
     /// [`Background::admit`].
@@ -301,13 +300,14 @@ pub trait View: Reader + Send {
     }
 }
 
-/// See [`Engine::visit_changes`]. `None`: the key has no value.
+/// Receives a key with its old and new value lengths, which are `None` if there is no value. See
+/// [`Engine::visit_changes`].
 pub type ChangeVisitor<'a> = &'a mut dyn FnMut(&[u8], Option<usize>, Option<usize>);
 
-/// Figures about an engine.
+/// An engine's statistics.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct EngineStats {
-    /// Records of all spaces.
+    /// The number of records of all kinds.
     pub records: u64,
     /// True when `records` and `payload_bytes` are estimates: an engine on disk does not read what
     /// a put replaces.
@@ -316,13 +316,13 @@ pub struct EngineStats {
     pub payload_bytes: u64,
     /// An estimate of the memory in use, overhead included. `--max-memory` is compared with it.
     pub memory_bytes: u64,
-    /// The part of `memory_bytes` that nobody uses any more and that [`Engine::maintain`] will
-    /// free. 0 while a view may use it.
+    /// The part of `memory_bytes` that is unused and that [`Engine::maintain`] will free. It is 0
+    /// while a view may still use that memory.
     pub waiting_bytes: u64,
     /// The part of `memory_bytes` that has left the live state but can't be freed yet, because a
     /// view may use it. 0 without views.
     pub held_bytes: u64,
-    /// Views that are alive.
+    /// The number of live views.
     pub views: u64,
     /// Nodes or files that [`Engine::maintain`] will free.
     pub reclaimable: u64,
@@ -330,16 +330,16 @@ pub struct EngineStats {
     pub disk_bytes: u64,
     /// The part of `disk_bytes` that is in long values.
     pub long_value_bytes: u64,
-    /// The disk is full: what is applied stays in memory (and in the log) until there is space.
+    /// True if the disk is full. Applied changes then stay in memory, and in the log, until there
+    /// is space.
     pub disk_full: bool,
     /// Flushes that have become durable.
     pub flushes: u64,
     /// Sorted runs that a cold read may have to search.
     pub runs: u64,
-    /// Reads of the engine itself that went to the device, so that the thread which owns the engine
-    /// had to wait.
+    /// The number of reads that blocked the engine's own thread on the disk.
     pub waited_reads: u64,
-    /// Deleted records that visits of the engine and its views had to pass.
+    /// The number of tombstones that scans of the engine and its views have skipped.
     pub passed_records: u64,
 }
 
@@ -354,7 +354,7 @@ pub trait Engine: Reader + Send {
     /// Sets `key` to `value` in the open batch.
     ///
     /// # Errors
-    /// The device failed; the replica must stop.
+    /// A disk operation failed, so the replica must stop.
     fn put(&mut self, key: &[u8], value: Bytes) -> Result<(), EngineError>;
     /// As [`Engine::put`], but the caller keeps the value: meant for small ones. An engine that
     /// holds values in memory may overwrite the old one in place, which saves an allocation and
@@ -365,9 +365,9 @@ pub trait Engine: Reader + Send {
     fn put_copy(&mut self, key: &[u8], value: &[u8]) -> Result<(), EngineError> {
         self.put(key, Bytes::copy_from_slice(value))
     }
-    /// Has `edit` change the value of `key` (empty if there is none) in the open batch. An engine
-    /// that holds the value in memory does not copy it, unless somebody else holds it too. So
-    /// appending to a long value costs only the added bytes.
+    /// Calls `edit` to change the value of `key` (empty if there is none) in the open batch. An
+    /// engine that holds the value in memory copies it only if it is shared, so appending to a long
+    /// value costs only the added bytes.
     ///
     /// # Errors
     /// As [`Engine::put`] and [`Reader::get`].
@@ -376,8 +376,8 @@ pub trait Engine: Reader + Send {
         edit(&mut value);
         self.put(key, value.freeze())
     }
-    /// Writes `patches` into the value of `key`, one after the other, as [`Engine::edit`] would. An
-    /// engine on top of another state does not copy the value for that, either.
+    /// Applies `patches` in order to the value of `key`, as [`Engine::edit`] would. Even an engine
+    /// that is layered over another state does not copy the value for this.
     ///
     /// # Errors
     /// As [`Engine::edit`].
@@ -396,15 +396,15 @@ pub trait Engine: Reader + Send {
         self.put(to, value)
     }
 
-    /// Marks the record of `key`, which the last call has put, as plain: a write that replaces or
-    /// removes it only needs to know that it exists. An engine that keeps records on a device can
-    /// remember this for far more keys than it has memory for records. [`Engine::replaced`] returns
-    /// it.
+    /// Marks the record of `key`, which the previous call has put, as plain: a write that replaces
+    /// or removes the record only needs to know that it exists. A disk engine can remember this for
+    /// far more keys than it can cache records. [`Engine::replaced`] returns the mark.
     fn mark_plain(&mut self, _key: &[u8]) {}
-    /// What a write must know about the record of `key` that it replaces or removes.
+    /// Returns what a write needs to know about the record of `key` before replacing or removing
+    /// it.
     ///
-    /// Must: say that a record is plain only when it is there and its last put was followed by
-    /// [`Engine::mark_plain`]. Any engine may give the record instead.
+    /// Must: report a record as plain only if it exists and its last put was followed by
+    /// [`Engine::mark_plain`]. Any engine may return the record instead.
     ///
     /// # Errors
     /// As [`Reader::get`].
@@ -414,10 +414,10 @@ pub trait Engine: Reader + Send {
     /// Removes `key` in the open batch; removing a missing key is not an error.
     ///
     /// # Errors
-    /// The device failed; the replica must stop.
+    /// A disk operation failed, so the replica must stop.
     fn delete(&mut self, key: &[u8]) -> Result<(), EngineError>;
-    /// As [`Engine::delete`] for each of `keys`. An engine may be much faster for keys that follow
-    /// each other in it, in ascending order.
+    /// Deletes each of `keys`, like [`Engine::delete`]. An engine may be much faster if the keys
+    /// are adjacent and in ascending order.
     ///
     /// # Errors
     /// As [`Engine::delete`].
@@ -425,15 +425,15 @@ pub trait Engine: Reader + Send {
         keys.iter().try_for_each(|key| self.delete(key))
     }
     /// Lets the next batch be rolled back, until [`Engine::release_savepoint`]. Returns false if
-    /// the engine can't roll back; entries whose work depends on the data are then applied on a
-    /// lane. Called between batches.
+    /// the engine can't roll back, in which case entries whose cost depends on the data are applied
+    /// on a worker thread. Called between batches.
     fn set_savepoint(&mut self) -> bool {
         false
     }
     /// Keeps the changes of the open batch, which can no longer be rolled back. Called before
     /// [`Engine::write`].
     fn release_savepoint(&mut self) {}
-    /// Takes back all changes since [`Engine::set_savepoint`], which has returned true.
+    /// Undoes all changes since [`Engine::set_savepoint`], which must have returned true.
     ///
     /// Must: leave the engine between batches, and take no longer than the changes took.
     fn roll_back(&mut self) {
@@ -444,7 +444,7 @@ pub trait Engine: Reader + Send {
     /// Must: panic when `applied` is not above the last one (an entry applied twice is a bug).
     ///
     /// # Errors
-    /// The device failed; the replica must stop.
+    /// A disk operation failed, so the replica must stop.
     fn write(&mut self, applied: u64) -> Result<(), EngineError>;
     /// The index of the last batch written (0 in a fresh engine).
     fn applied(&self) -> u64;
@@ -460,12 +460,12 @@ pub trait Engine: Reader + Send {
     fn view_within_batch(&self) -> Option<Box<dyn View>> {
         None
     }
-    /// A copy of the present state that serves reads and views while the engine itself applies a
-    /// long batch on another thread; O(1). `None` for an engine that does not support it. The
-    /// read-only copy only answers reads: it has no work to do, and ignores records that it is
-    /// given. Call [`Background::settle`] when the engine is back.
+    /// Returns, in O(1), a copy of the current state that serves reads and views while the engine
+    /// applies a long batch on another thread. Returns `None` if unsupported. The copy has no
+    /// background work, and ignores prefetched records. Call [`Background::settle`] when the engine
+    /// returns.
     ///
-    /// Must: never show anything of that batch.
+    /// Must: never show any change of the batch that is being applied.
     fn read_only_copy(&self) -> Option<Box<dyn Engine>> {
         None
     }
@@ -477,43 +477,44 @@ pub trait Engine: Reader + Send {
     /// Moves about `bytes` of records to new allocations, beginning near the key `from`. Returns
     /// the key for the next call, or `None` after the last record. An engine may also do nothing.
     ///
-    /// Must: change no record and no figure of [`Engine::stats`].
+    /// Must: change no record and no statistic of [`Engine::stats`].
     fn defragment(&mut self, _from: &[u8], _bytes: usize) -> Option<Vec<u8>> {
         None
     }
-    /// For the engine of a trial: calls `visitor` with each key that it has written, and the
-    /// lengths of its value before the trial and now. Other engines can't tell, and return false.
+    /// Calls `visitor` with each key that a trial execution has written, and with the value's
+    /// length before and after. Only the engine of a trial supports this, and other engines return
+    /// false.
     ///
     /// # Errors
     /// As [`Reader::get`].
     fn visit_changes(&self, _visitor: ChangeVisitor<'_>) -> Result<bool, EngineError> {
         Ok(false)
     }
-    /// Figures for INFO and /metrics.
+    /// Returns the statistics for INFO and /metrics.
     fn stats(&self) -> EngineStats;
 
-    /// The same state, for a thread that must not wait for a device: records that are not in memory
-    /// return [`EngineError::Deferred`].
+    /// Returns a reader of the same state that never blocks on the disk. Reading a record that is
+    /// not in memory returns [`EngineError::Deferred`].
     fn resident(&self) -> &dyn Reader;
-    /// `None` if no read or write of this engine ever waits for a device. Otherwise a thread that
-    /// applies entries and must not wait has to fetch their keys first.
+    /// Returns the interface for background work, or `None` if the engine never blocks on a disk.
+    /// If there is one, a thread that applies entries without blocking must prefetch their keys.
     fn background(&self) -> Option<&dyn Background> {
         None
     }
-    /// True if the engine makes its state durable by itself: see [`Engine::durable_applied`].
-    /// Otherwise the caller has to write snapshots of it.
+    /// Returns true if the engine persists its own state: see [`Engine::durable_applied`].
+    /// Otherwise the caller must write snapshots.
     fn is_durable(&self) -> bool {
         self.background().is_some()
     }
-    /// As [`Engine::background`].
+    /// The mutable form of [`Engine::background`].
     fn background_mut(&mut self) -> Option<&mut dyn Background> {
         None
     }
-    /// Makes the whole state durable and marks it as complete, with `note` beside it: a restart
-    /// will find it. Waits for the device.
+    /// Makes the whole state durable, and marks it as complete so that a restart finds it. `note`
+    /// is stored with the state. Blocks on the disk.
     ///
     /// # Errors
-    /// Any error of the device; here a full disk is one, too.
+    /// A disk operation failed. Here, a full disk is an error too.
     fn seal(&mut self, _note: &[u8]) -> Result<(), EngineError> {
         Ok(())
     }
@@ -521,7 +522,7 @@ pub trait Engine: Reader + Send {
     fn note(&self) -> &[u8] {
         &[]
     }
-    /// Another state has replaced this one: its files are removed when its last view is dropped.
+    /// Marks this state as replaced, so that its files are removed when its last view is dropped.
     fn retire(&mut self) {}
 }
 

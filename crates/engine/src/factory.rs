@@ -19,7 +19,7 @@ pub enum EngineKind {
 }
 
 impl EngineKind {
-    /// What it is called in settings and messages.
+    /// Returns the engine's name in settings and messages.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
@@ -47,7 +47,7 @@ impl std::str::FromStr for EngineKind {
     }
 }
 
-/// Makes the engines of one kind, below a directory that it has to itself.
+/// Creates engines of one kind, in a directory that only this factory uses.
 pub trait EngineFactory: fmt::Debug + Send + Sync {
     /// The kind; a data directory keeps the one it was made with.
     fn kind(&self) -> EngineKind;
@@ -56,7 +56,7 @@ pub trait EngineFactory: fmt::Debug + Send + Sync {
     /// this kind don't survive a restart. Everything else in `dir` is removed.
     ///
     /// # Errors
-    /// The device failed, or its data is damaged.
+    /// A disk operation failed, or the data is corrupt.
     fn open(&self, dir: &Path) -> Result<Option<Box<dyn Engine>>, EngineError>;
 
     /// Starts to open `dir` in the background, where that takes long. The caller must then call
@@ -74,22 +74,23 @@ pub trait EngineFactory: fmt::Debug + Send + Sync {
     /// sealed.
     ///
     /// # Errors
-    /// The device failed.
+    /// A disk operation failed.
     fn fresh(&self, dir: &Path) -> Result<Box<dyn Engine>, EngineError>;
 
     /// Removes everything in `dir`.
     ///
     /// # Errors
-    /// The device failed.
+    /// A disk operation failed.
     fn clear(&self, dir: &Path) -> Result<(), EngineError>;
 
-    /// Tells the engines that the process may have `files` open. Returns how many of them the
-    /// engines need at most. Engines that are opened from now on keep to that.
+    /// Tells the factory that the process may open `files` files, and returns how many of them the
+    /// engines need at most. Engines opened afterwards observe that limit.
     fn claim_files(&self, _files: usize) -> usize {
         0
     }
-    /// The factory for one of `parts` directories that share the caches and files which this one
-    /// was first given. `None`: there is nothing to divide, and this one can serve them all.
+    /// Returns a factory for one of `parts` directories that share this factory's original cache
+    /// and file limits. Returns `None` if there is nothing to divide, so this factory can serve
+    /// them all.
     fn part(&self, _parts: u16) -> Option<Arc<dyn EngineFactory>> {
         None
     }

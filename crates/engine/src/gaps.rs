@@ -18,30 +18,30 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use crate::engine::EngineError;
 use crate::way::{Way, above};
 
-/// A gap is remembered when this many deleted records were passed in it. Passing fewer costs less
-/// than starting a new search behind the gap.
+/// The minimum number of tombstones in a remembered gap. Skipping fewer costs less than starting a
+/// new search after the gap.
 const PASSED_MIN: u64 = 64;
-/// How many gaps are remembered. Beyond this, the one that saves the least is forgotten.
+/// The maximum number of remembered gaps. Beyond it, the gap with the fewest tombstones is dropped.
 const GAPS_MAX: usize = 128;
-/// Bytes of keys that are noted for views. When there are more, the gaps that these views have
-/// found are ignored.
+/// The size limit for the keys that are tracked while views are open. Beyond it, the gaps that
+/// those views report are ignored.
 const NOTED_BYTES_MAX: usize = 1024 * 1024;
 /// The length in front of each noted key.
 const LENGTH_BYTES: usize = size_of::<u32>();
 
-/// There is no record from `from` to `to` (excluded).
+/// A key range from `from` to `to` (excluded) that contains no record.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Gap {
     from: Vec<u8>,
     to: Vec<u8>,
-    /// Roughly how many deleted records are in it.
+    /// The approximate number of tombstones in the gap.
     passed: u64,
 }
 
 /// Gaps that a view has found.
 #[derive(Debug)]
 pub(crate) struct FoundGaps {
-    /// In order.
+    /// The gaps, in key order.
     gaps: Vec<Gap>,
     /// The end of the noted keys when the view was taken. Keys after it may fall into these gaps.
     since: u64,
@@ -51,11 +51,11 @@ pub(crate) struct FoundGaps {
 /// The gaps that an engine knows.
 #[derive(Debug, Default)]
 pub(crate) struct Gaps {
-    /// In order; they don't touch each other.
+    /// The gaps in key order. No two gaps are adjacent.
     known: Arc<Vec<Gap>>,
     noted: Noted,
-    /// How many deleted records all visits have passed. Every view that may still report a gap
-    /// holds a clone, so the reference count tells whether puts must be noted.
+    /// The number of tombstones that all scans have skipped. Every view that may still report a gap
+    /// holds a clone, so the reference count shows whether puts must be tracked.
     passed: Arc<AtomicU64>,
 }
 
@@ -100,7 +100,7 @@ impl Noted {
 }
 
 impl Gaps {
-    /// How many deleted records all visits have passed.
+    /// Returns the number of tombstones that all scans have skipped.
     pub(crate) fn passed(&self) -> u64 {
         self.passed.load(Ordering::Relaxed)
     }
@@ -114,7 +114,7 @@ impl Gaps {
         }
     }
 
-    /// Takes `key`, which is put, out of its gap.
+    /// Records a put of `key`, and splits the gap that contains it.
     pub(crate) fn put(&mut self, key: &[u8]) {
         if Arc::strong_count(&self.passed) > 1 {
             self.noted.add(key);
@@ -165,7 +165,7 @@ impl Gaps {
     }
 }
 
-/// Adds `new` to `known`, which is in order. Gaps that it touches become one with it.
+/// Adds `new` to the sorted `known`, and merges it with any overlapping or adjacent gaps.
 pub(crate) fn add(known: &mut Vec<Gap>, new: Gap) {
     let start = known.partition_point(|gap| gap.to < new.from);
     let end = known.partition_point(|gap| gap.from <= new.to);
@@ -193,7 +193,7 @@ fn cut(known: &mut Vec<Gap>, at: usize, key: &[u8]) {
     let mut behind = key.to_vec();
     behind.push(0);
     let parts = [(behind, to), (from, key.to_vec())];
-    // Where in the gap the deleted records are is not known, so each part gets half of them.
+    // The positions of the tombstones in the gap are unknown, so each part is assigned half.
     let passed = passed / 2;
     for (from, to) in parts {
         if passed >= PASSED_MIN && from < to {
@@ -254,17 +254,17 @@ impl Known {
     }
 }
 
-/// Counts the deleted records that a visit passes, and finds the gaps between records.
+/// Counts the tombstones that a scan skips, and finds the gaps between records.
 #[derive(Debug, Default)]
 pub(crate) struct Trail {
     way: Way,
-    /// Where the current gap begins: right behind the last record on the way up, at the last record
-    /// on the way back. On the way back from the very end it is empty at first, because a gap needs
-    /// an end.
+    /// The start of the current gap: just after the last record in a forward scan, or at the last
+    /// record in a backward scan. A backward scan without an upper bound starts with it empty,
+    /// because a gap needs an end.
     edge: Vec<u8>,
-    /// Deleted records passed since the last record.
+    /// The number of tombstones skipped since the last record.
     passed: u64,
-    /// Deleted records passed before that.
+    /// The number of tombstones skipped before the last record.
     all: u64,
     found: Vec<Gap>,
 }
@@ -279,7 +279,7 @@ impl Trail {
         self.way
     }
 
-    /// Counts `records` deleted records that were passed.
+    /// Counts `records` skipped tombstones.
     pub(crate) fn pass(&mut self, records: u64) {
         self.passed += records;
     }

@@ -10,7 +10,7 @@
 //! pause is the time to copy one path from the root to a leaf. [`Engine::maintain`] frees the nodes
 //! that a dropped view or [`Engine::reset`] leaves unused (see `reclaim.rs`).
 //!
-//! It never touches a disk: its durability comes from the log and from snapshots.
+//! The engine never touches a disk. Its durability comes from the log and from snapshots.
 
 mod cells;
 mod defragment;
@@ -53,12 +53,12 @@ use crate::read_only::ReadOnlyCopy;
 
 /// An engine that keeps everything in memory.
 ///
-/// It keeps large values as they are given: a value that is a slice of a bigger buffer keeps the
+/// Large values are stored without copying, so a value that is a slice of a bigger buffer keeps the
 /// whole buffer in memory.
 ///
-/// Dropping it hands its tree to the [`Reclaim`] queue. Where a pause matters (when a fresh engine
-/// replaces an old one), let the two share a queue: the last user of a queue frees everything in it
-/// at once.
+/// Dropping the engine hands its tree to the [`Reclaim`] queue. If a pause matters, as when a fresh
+/// engine replaces an old one, let the two share a queue, because the last user of a queue frees
+/// everything in it at once.
 pub struct MemoryEngine {
     tree: Tree,
     applied: u64,
@@ -76,8 +76,8 @@ impl MemoryEngine {
         Self::sharing(&Reclaim::new())
     }
 
-    /// An empty engine that shares the queue `reclaim`. Its [`Engine::maintain`] also frees what
-    /// the other users leave behind, and its `memory_bytes` includes that.
+    /// Creates an empty engine that shares the queue `reclaim`. Its [`Engine::maintain`] also frees
+    /// the garbage of the queue's other users, and its `memory_bytes` includes that garbage.
     #[must_use]
     pub fn sharing(reclaim: &Reclaim) -> Self {
         Self {
@@ -89,7 +89,7 @@ impl MemoryEngine {
         }
     }
 
-    /// The queue, for an engine that will replace this one.
+    /// Returns the reclaim queue, to share with an engine that will replace this one.
     #[must_use]
     pub fn reclaim(&self) -> &Reclaim {
         self.tree.reclaim()
@@ -122,7 +122,8 @@ impl MemoryEngine {
         &mut self.tree
     }
 
-    /// As [`Engine::roll_back`]; tells `restored` each key that the batch had changed.
+    /// Rolls back like [`Engine::roll_back`], and calls `restored` with each key that the batch
+    /// changed.
     pub(crate) fn roll_back_telling(&mut self, restored: impl FnMut(&[u8])) {
         self.undo.undo(&mut self.tree, restored);
         self.in_batch = false;
@@ -314,7 +315,7 @@ impl Engine for MemoryEngine {
     }
 }
 
-/// A root that nobody changes any more.
+/// A view of the memory engine, which holds an immutable root node.
 struct MemoryView {
     /// `None` only while being dropped.
     root: Option<SharedNode>,

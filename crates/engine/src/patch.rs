@@ -7,26 +7,26 @@ use std::sync::OnceLock;
 
 use bytes::{Bytes, BytesMut};
 
-/// A patch copies the pages that it touches.
+/// The size of the pages that a patch copies when it touches them.
 pub const PAGE_BYTES: usize = 1024;
 
 /// Bytes that are written into a value. If the value ends before them, zeros fill the gap.
 #[derive(Clone, Copy, Debug)]
 pub struct Patch<'a> {
-    /// Where they begin.
+    /// The offset in the value at which the bytes are written.
     pub offset: usize,
-    /// The bytes.
+    /// The bytes to write.
     pub bytes: &'a [u8],
 }
 
 impl Patch<'_> {
-    /// The bytes of the value that it replaces.
+    /// Returns the byte range of the value that the patch overwrites.
     #[must_use]
     pub fn range(&self) -> Range<usize> {
         self.offset..self.offset + self.bytes.len()
     }
 
-    /// Writes it into `value`.
+    /// Applies the patch to `value`.
     pub fn apply(&self, value: &mut BytesMut) {
         if value.len() < self.range().end {
             // This at least doubles the capacity, so a value that grows is seldom moved.
@@ -35,7 +35,8 @@ impl Patch<'_> {
         self.apply_to_part(0, value);
     }
 
-    /// Writes as much of it as falls into `part`, which has a value's bytes from `start` on.
+    /// Applies the overlapping part of the patch to `part`, which holds a value's bytes from
+    /// `start` on.
     pub fn apply_to_part(&self, start: usize, part: &mut [u8]) {
         let part = part.get_mut(self.offset.saturating_sub(start)..).unwrap_or_default();
         let bytes = self.bytes.get(start.saturating_sub(self.offset)..).unwrap_or_default();
@@ -44,7 +45,7 @@ impl Patch<'_> {
     }
 }
 
-/// A value that somebody else holds, with changes on top of it.
+/// A shared value with changed pages layered on top.
 #[derive(Clone, Debug)]
 pub struct Patched {
     base: Bytes,
@@ -66,7 +67,7 @@ impl Patched {
         patched
     }
 
-    /// As `new`, for a `base` that nobody else holds, so that its memory is counted here.
+    /// Like `new`, for a `base` that is not shared, so that its memory is counted here.
     pub(crate) fn owning(base: Bytes) -> Self {
         Self { owns_base: true, ..Self::new(base) }
     }
@@ -79,7 +80,7 @@ impl Patched {
         })
     }
 
-    /// Writes `patch` into it.
+    /// Applies `patch` to this value.
     pub(crate) fn write(&mut self, patch: &Patch<'_>) {
         if let Some(whole) = self.whole.take() {
             *self = Self::owning(whole);
@@ -124,7 +125,7 @@ impl Patched {
         self.whole.get_or_init(|| self.part(0..self.len).into_owned().into())
     }
 
-    /// The memory that it takes besides the value that somebody else holds.
+    /// Returns the memory that this value uses, excluding a shared base.
     pub(crate) fn own_bytes(&self) -> usize {
         let base = if self.owns_base { self.base.len() } else { 0 };
         base + self.pages.len() * PAGE_BYTES + self.whole.get().map_or(0, Bytes::len)

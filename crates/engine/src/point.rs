@@ -8,12 +8,12 @@
 /// The moment within a step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Moment {
-    /// Nothing is done.
+    /// The step has not started.
     Before,
-    /// Everything is written, but nothing names it yet. Or, for files to be removed: nothing names
-    /// them any more, but they still exist.
+    /// All files are written but not yet referenced. For a removal, the files are unreferenced but
+    /// still exist.
     Half,
-    /// It is done, and durable.
+    /// The step is complete and durable.
     After,
 }
 
@@ -27,8 +27,8 @@ mod watched {
 
     static WATCHER: OnceLock<Watcher> = OnceLock::new();
 
-    /// Has `watcher` called at each of these moments, for every engine of this process. Only the
-    /// first watcher counts.
+    /// Registers `watcher` to be called at each failpoint of every engine in this process. Only the
+    /// first registered watcher takes effect.
     pub fn watch(watcher: impl Fn(&'static str, Moment) + Send + Sync + 'static) {
         let _first = WATCHER.set(Box::new(watcher));
     }

@@ -6,7 +6,7 @@ use crate::background::Background;
 use crate::engine::{Engine, EngineError, EngineStats, Found, Reader, Step, View, Visitor};
 use crate::work::Fetched;
 
-/// What differs between the read-only copies of the engines. The methods are those of [`Engine`].
+/// The engine-specific part of a read-only copy. The methods correspond to methods of [`Engine`].
 pub(crate) trait CopyState: Reader + Send {
     fn view(&self) -> Box<dyn View>;
     fn resident(&self) -> &dyn Reader;
@@ -26,13 +26,13 @@ pub(crate) struct ReadOnlyCopy<S> {
     background: Option<PausedWork>,
 }
 
-/// Background work goes on when the engine is back.
+/// The background interface of a read-only copy. It does no work until the engine returns.
 struct PausedWork {
     has_space: bool,
 }
 
 impl Background for PausedWork {
-    /// Nothing is kept: the records are read again when the engine is back.
+    /// Keeps nothing. The records are read again when the engine returns.
     fn hold(&mut self, _: Fetched) -> bool {
         false
     }

@@ -18,7 +18,7 @@ use crate::patch::{Patch, Patched};
 use crate::way::Way;
 use crate::work::Fetched;
 
-/// Writes of one trial, over a frozen state.
+/// The writes of one trial execution, layered over a view.
 pub struct Scratch {
     view: Box<dyn View>,
     /// The trial's writes. A deleted key has a tombstone here.
@@ -31,12 +31,12 @@ pub struct Scratch {
     diversion: Option<Diversion>,
 }
 
-/// Takes the records in a range of keys, so that the trial need not keep them. Reading or deleting
-/// there returns [`Deferral::Cancelled`].
+/// Redirects the records in a key range to a callback, so that the trial execution need not store
+/// them. Reading or deleting in that range returns [`Deferral::Cancelled`].
 pub struct Diversion {
-    /// The keys.
+    /// The range of diverted keys.
     pub range: Range<Vec<u8>>,
-    /// Gets each key and value that is put.
+    /// Receives each key and value that is put in the range.
     pub take: Taker,
 }
 
@@ -76,7 +76,7 @@ impl Scratch {
         Self { view, written, patched, gaps, applied, fetched, diversion: None }
     }
 
-    /// From now on, `diversion` takes its records.
+    /// Redirects later puts in the range of `diversion` to its callback.
     pub fn divert(&mut self, diversion: Diversion) {
         self.diversion = Some(diversion);
     }
@@ -89,7 +89,7 @@ impl Scratch {
         }
     }
 
-    /// What a reader gets for a value of `written`.
+    /// Resolves a value from `written` for a reader, taking patches and tombstones into account.
     fn shown<'a>(&self, key: &[u8], written: Found<'a>) -> Option<Found<'a>> {
         match self.patched.get(key) {
             Some(patched) => Some(Found::Patched(Arc::clone(patched))),
@@ -278,13 +278,13 @@ impl Engine for Scratch {
     }
 
     /// # Panics
-    /// A trial has no views: nobody else may see it.
+    /// Panics, because a trial's writes must not be visible elsewhere.
     fn view(&self) -> Box<dyn View> {
         panic!("a view of a trial")
     }
 
     /// # Panics
-    /// A trial is dropped, not reset.
+    /// Panics, because a trial is dropped instead of being reset.
     fn reset(&mut self) {
         panic!("a reset of a trial")
     }
@@ -303,7 +303,7 @@ impl Engine for Scratch {
         }
     }
 
-    /// The figures of what the trial has written, without the state below it.
+    /// Returns the statistics of the trial's writes, excluding the underlying view.
     fn stats(&self) -> EngineStats {
         let written = self.written.stats();
         let patched = self.patched.values().map(|value| value.own_bytes() as u64).sum::<u64>();

@@ -4,13 +4,13 @@ use std::cmp::Ordering;
 
 use crate::engine::{EngineError, Reader, Visitor};
 
-/// Which record of a range comes first.
+/// The direction of a scan.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Way {
-    /// The lowest: [`Reader::visit`].
+    /// Ascending key order, as in [`Reader::visit`].
     #[default]
     Up,
-    /// The highest: [`Reader::visit_back`].
+    /// Descending key order, as in [`Reader::visit_back`].
     Back,
 }
 
@@ -23,7 +23,7 @@ impl Way {
         }
     }
 
-    /// Has `reader` visit records in this direction.
+    /// Scans `reader` in this direction.
     pub(crate) fn visit(
         self,
         reader: &(impl Reader + ?Sized),

@@ -17,11 +17,13 @@ pub enum WorkKind {
     Compact,
 }
 
-/// Work that waits for a device. It may be dropped without being done: the engine works without it.
+/// A background job that blocks on the disk. It may be dropped without being run, and the engine
+/// keeps working.
 pub struct Work {
-    /// Its kind.
+    /// The kind of job.
     pub kind: WorkKind,
-    /// Writes may soon wait for it, so it must not run at a lower priority than they do.
+    /// True if writes may soon wait for this job, so it must not run at a lower priority than they
+    /// do.
     pub is_urgent: bool,
     job: Box<dyn FnOnce() + Send>,
 }
@@ -44,10 +46,10 @@ impl fmt::Debug for Work {
     }
 }
 
-/// A record that a batch will look at.
+/// A request to prefetch a record that a batch will access.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Prefetch {
-    /// Its key.
+    /// The record's key.
     pub key: Vec<u8>,
     /// The batch will only replace or remove the record, with [`crate::Engine::replaced`], and
     /// never read it.
@@ -55,22 +57,22 @@ pub struct Prefetch {
 }
 
 impl From<Vec<u8>> for Prefetch {
-    /// A record that is read.
+    /// Creates a request for a record that the batch will read.
     fn from(key: Vec<u8>) -> Self {
         Self { key, only_replaced: false }
     }
 }
 
-/// Reads that wait for a device.
+/// A prefetch job, which blocks on the disk.
 pub struct Fetch(Box<dyn FnOnce() -> Fetched + Send>);
 
 impl Fetch {
-    /// Reads with `job`.
+    /// Creates a prefetch that runs `job`.
     pub fn new(job: impl FnOnce() -> Fetched + Send + 'static) -> Self {
         Self(Box::new(job))
     }
 
-    /// Reads; the result is for [`crate::Background::admit`].
+    /// Performs the reads. Pass the result to [`crate::Background::admit`].
     #[must_use]
     pub fn run(self) -> Fetched {
         (self.0)()
@@ -83,11 +85,11 @@ impl fmt::Debug for Fetch {
     }
 }
 
-/// A key and its value; `None`: absent.
+/// A key and its value, which is `None` if the key is absent.
 pub type FetchedRecord = (Box<[u8]>, Option<Bytes>);
 
-/// Neighbouring records that were read: all that the device has from `from` to `to` (excluded;
-/// empty: to the end).
+/// All on-disk records from `from` to `to` (excluded), read in advance. An empty `to` means no
+/// upper bound.
 #[derive(Debug)]
 pub struct FetchedRange {
     pub(crate) from: Vec<u8>,
@@ -100,7 +102,7 @@ pub struct FetchedRange {
 #[derive(Debug, Default)]
 pub(crate) struct Records {
     keys: Vec<u8>,
-    /// The place of each key, and its value.
+    /// The byte range of each key in `keys`, and the key's value.
     pub(crate) all: Vec<(Range<usize>, Bytes)>,
 }
 
@@ -110,7 +112,7 @@ impl Records {
         self.keys.extend_from_slice(key);
     }
 
-    /// The key at a place from [`Records::all`].
+    /// Returns the key for a byte range from [`Records::all`].
     pub(crate) fn key(&self, place: &Range<usize>) -> &[u8] {
         self.keys.get(place.clone()).unwrap_or_default()
     }
@@ -125,17 +127,17 @@ impl Records {
     }
 }
 
-/// What was read.
+/// The result of a prefetch.
 #[derive(Debug, Default)]
 pub struct Fetched {
-    /// Tells whether the device's state may have been replaced since the records were read.
+    /// The engine's epoch at the time of the read, which shows whether the records may be stale.
     pub(crate) epoch: u64,
     pub(crate) records: Vec<FetchedRecord>,
     /// Ranges that were visited, if [`crate::View::remember_ranges`] asked for them.
     pub(crate) ranges: Vec<FetchedRange>,
     /// Ranges without records.
     pub(crate) gaps: Option<crate::gaps::FoundGaps>,
-    /// The device failed, or its data is damaged.
+    /// The error, if a disk operation failed or the data is corrupt.
     pub(crate) failed: Option<EngineError>,
 }
 
@@ -146,7 +148,7 @@ impl Fetched {
         Self { epoch, records, ..Self::default() }
     }
 
-    /// Nothing was read, because of `error`.
+    /// Creates an empty result for a prefetch that failed with `error`.
     #[must_use]
     pub fn failed(error: EngineError) -> Self {
         Self { failed: Some(error), ..Self::default() }
@@ -158,7 +160,7 @@ impl Fetched {
         (self.epoch, self.records)
     }
 
-    /// The reason why not everything was read.
+    /// Takes the error that ended the prefetch early, if any.
     pub fn take_failed(&mut self) -> Option<EngineError> {
         self.failed.take()
     }

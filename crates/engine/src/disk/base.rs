@@ -56,41 +56,41 @@ const SEPARATED_BYTES: u32 = 1024;
 /// rewrite the second level twice as often.
 const RUNS_MERGED: u8 = 16;
 
-/// Whether a level's filters and indexes always stay in memory, by level; the last value is for all
-/// lower levels. Every lookup asks the filters of the first two. These levels are small:
-/// a few dozen flushes and [`RUNS_MERGED`] tables. Their filters are in memory a second time, see
-/// `internals::filter`. (The tree picks the value by a level's position when it writes a table, but
-/// by the level's number when it opens one. The two differ for the second level, so after opening,
-/// its indexes enter the cache only as they are used.)
+/// Whether a level's filters and indexes always stay in memory, by level. The last value applies to
+/// all lower levels. Every lookup checks the filters of the first two levels, which are small: a
+/// few dozen flushes and [`RUNS_MERGED`] tables. `internals::filter` keeps a second copy of their
+/// filters. (The tree picks the value by a level's position when it writes a table, but by the
+/// level's number when it opens one. The two differ for the second level, so after opening, that
+/// level's indexes enter the cache only as they are used.)
 const PINNED: [bool; 3] = [true, true, false];
 
-/// Whether a table's filter and index are stored in parts of a block each, by level. Those of the
-/// lower levels don't fit into the cache, and a lookup would read hundreds of kilobytes of them.
-/// Flushes get the second value. While a state is filled, all tables are stored in parts, because
-/// they move to the last level as they are. Any table that is only moved keeps its form. The list
-/// of its parts is always in memory, and has one key for each 4 KiB of the index.
+/// Whether a table's filter and index are partitioned into blocks, by level. The filters and
+/// indexes of the lower levels don't fit into the cache, so without partitions a lookup would read
+/// hundreds of kilobytes. Flushes use the second value. While a state is being loaded, all tables
+/// are partitioned, because they move to the last level unchanged, and a moved table keeps its
+/// format. The list of partitions is always in memory, and has one key per 4 KiB of index.
 const IN_PARTS: [bool; 3] = [false, false, true];
 
-/// Bits of the filters for each record. A new key is known to be new without the device when the
-/// filters of all runs in the first level say so. There are dozens of runs, so these filters may be
-/// wrong only once in 2000 times. The tree uses the second value for ingested tables, as all
-/// flushes are, and the last one for tables that compaction writes. These are in few levels, so
-/// their filters may be wrong once in 120 times.
+/// Bloom filter bits per record. A new key needs no disk read only if the filters of all runs in
+/// the first level rule it out. There are dozens of runs, so these filters have a false positive
+/// rate of 1 in 2000. The tree uses the second value for ingested tables, which include all
+/// flushes, and the last value for tables that compaction writes. Those tables are in few levels,
+/// so a false positive rate of 1 in 120 suffices.
 const FILTER_BITS: [f32; 3] = [16.0, 16.0, 10.0];
 
-/// Sample sizes for estimating what a flush replaces: the first for a real flush, the second for
-/// the overlay of an engine at rest. Each lookup may read the device.
+/// Sample sizes for estimating how much data a flush replaces: the first for a real flush, the
+/// second for the overlay of an idle engine. Each lookup may read the disk.
 const LOOKED_UP: u64 = 256;
 const LOOKED_UP_AT_REST: u64 = 4096;
 
-/// The tree of one state.
+/// The on-disk LSM tree of one state.
 pub(super) struct Base {
-    /// `None` for a moment while the tree is opened again, and after that has failed.
+    /// `None` while the tree is being reopened, and after reopening has failed.
     tree: RwLock<Option<AnyTree>>,
-    /// The tree's tables since its last change; `None`: it was never opened.
+    /// The tree's tables as of its last change, or `None` if the tree was never opened.
     tables: RwLock<Option<Arc<Tables>>>,
-    /// Earlier tables, as long as somebody may read them. Dropping the last owner removes files,
-    /// and only the thread that changes the tree should wait for that.
+    /// Earlier table lists that may still have readers. Dropping the last reference removes files,
+    /// and only the thread that changes the tree should block on that.
     replaced: Mutex<Vec<Arc<Tables>>>,
     seqno: SequenceNumberCounter,
     visible: SequenceNumberCounter,
@@ -101,17 +101,18 @@ pub(super) struct Base {
     files_max: usize,
     waste: Mutex<Waste>,
     checked: Mutex<Checked>,
-    /// True until the state is complete. A crash removes it, so its applied index does not matter.
+    /// True while the state is being loaded. A crash discards an incomplete state, so its applied
+    /// index does not matter.
     is_filling: AtomicBool,
-    /// The last flush has left the meta record as it was.
+    /// True if the last flush did not update the meta record.
     lacks_meta: AtomicBool,
     /// Free bytes on the volume, as far as known.
     free: AtomicU64,
     /// The tree's size when all tables were last merged to free space, or when that was last tried.
     spared: Mutex<Option<Figures>>,
-    /// How many views are alive.
+    /// The number of live views.
     pins: AtomicUsize,
-    /// Kinds of work that find the disk full, for tests.
+    /// The kinds of work that fail with a simulated full disk, for tests.
     #[cfg(test)]
     pub(super) no_space_for: Mutex<Vec<crate::work::WorkKind>>,
     // Declared last: the tree has the files open, so it must be dropped before they are removed.
@@ -124,11 +125,11 @@ impl std::fmt::Debug for Base {
     }
 }
 
-/// What an error of the tree means for a replica.
+/// Classifies an error of the LSM tree as corruption or an I/O failure.
 pub(super) fn told(error: lsm_tree::Error) -> EngineError {
     use std::io::ErrorKind;
     match error {
-        // The tree syncs a file before it names it. A file that is missing or ends early was
+        // The tree syncs a file before its manifest lists the file. A missing or truncated file was
         // therefore complete once, and has been damaged since. An impossible file position is
         // damage, too.
         lsm_tree::Error::Io(error)
@@ -231,19 +232,19 @@ impl Base {
         })
     }
 
-    /// Closes the tree and opens it again, which removes what a flush or a compaction has left half
-    /// written. Returns false and does nothing while somebody reads an earlier state. Must not be
-    /// called while other work on the tree is under way.
+    /// Closes and reopens the tree, which removes files that a flush or compaction left half
+    /// written. Returns false and does nothing while an earlier state has readers. Must not be
+    /// called while other work on the tree is in progress.
     pub(super) fn reopen(&self) -> Result<bool, EngineError> {
-        // Order matters: callers that come meanwhile wait at this lock, and find the tree open.
+        // Order matters: concurrent callers wait at this lock, and so never find the tree closed.
         let mut tree = self.tree.write().unwrap_or_else(PoisonError::into_inner);
-        // Opening removes files that the tree no longer lists, even if somebody still reads them.
+        // Opening removes files that the tree does not list, even if they still have readers.
         if self.pins.load(Ordering::Acquire) > 0 || !self.is_alone_with_its_tables() {
             return Ok(false);
         }
         *tree = None;
         self.home.let_go()?;
-        // Readers of the present tables may go on: the files are the same.
+        // Readers of the current tables are unaffected, because the files are the same.
         let opened = self.open_tree()?.0;
         self.renew_tables(&opened);
         *tree = Some(opened);
@@ -259,17 +260,17 @@ impl Base {
         self.lacks_meta.load(Ordering::Relaxed)
     }
 
-    /// The state is about to be sealed: flushes carry the applied index from now on.
+    /// Ends the loading phase before the state is sealed. Later flushes store the applied index.
     pub(super) fn end_filling(&self) -> Result<(), EngineError> {
         if self.is_filling.swap(false, Ordering::Relaxed) {
-            // The tree takes `IN_PARTS` only when it is opened. If a view prevents that, lookups
-            // of new keys are slower until the next start.
+            // The tree reads `IN_PARTS` only when it is opened. If a view prevents reopening,
+            // lookups of new keys are slower until the next start.
             self.reopen()?;
         }
         Ok(())
     }
 
-    /// A fresh tree beside this one.
+    /// Creates an empty tree in a sibling directory.
     pub(super) fn successor(&self) -> Result<Self, EngineError> {
         Ok(Self::open(
             self.home.successor()?,
@@ -297,14 +298,14 @@ impl Base {
         self.replaced.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Drops the earlier tables that nobody reads any more, and returns true if none are left.
+    /// Drops the earlier table lists that have no readers, and returns true if none are left.
     fn is_alone_with_its_tables(&self) -> bool {
         forget_unused(&mut self.replaced())
     }
 
-    /// Takes over the tables of `tree`, which has changed or was opened.
+    /// Refreshes the table list after `tree` was changed or opened.
     fn renew_tables(&self, tree: &AnyTree) {
-        // Order matters: the tree is asked under this lock, so that an older answer can't replace a
+        // Order matters: list the tables under this lock, so that an older list can't replace a
         // newer one.
         let mut replaced = self.replaced();
         let before = self.tables();
@@ -316,8 +317,8 @@ impl Base {
         forget_unused(&mut replaced);
     }
 
-    /// Runs `look`, which does not need the tree itself. Damage that it meets is noted for the next
-    /// start.
+    /// Runs `look`, which does not need the tree itself. Any corruption that it detects is recorded
+    /// for the next start.
     pub(super) fn noting<T>(
         &self,
         look: impl FnOnce() -> Result<T, EngineError>,
@@ -329,7 +330,7 @@ impl Base {
         result
     }
 
-    /// Runs `call` with the tree. Damage that it meets is noted for the next start.
+    /// Runs `call` with the tree. Any corruption that it detects is recorded for the next start.
     pub(super) fn with<T>(
         &self,
         call: impl FnOnce(&AnyTree) -> Result<T, EngineError>,
@@ -429,8 +430,8 @@ impl Base {
         if no_space_for.contains(&kind) { Err(full()) } else { Ok(()) }
     }
 
-    /// Adds all `changes` (a tombstone removes), atomically and durably. The meta record goes with
-    /// them unless the state is being filled.
+    /// Writes all `changes`, including tombstones, atomically and durably. The meta record is
+    /// written with them unless the state is still being loaded.
     pub(super) fn flush(&self, changes: &Changes, meta: Meta) -> Result<(), EngineError> {
         point::arrive("flush", Moment::Before);
         let replaced = self.replaced_by(changes, LOOKED_UP)?;
@@ -489,7 +490,7 @@ impl Base {
         flushed
     }
 
-    /// One step of compaction.
+    /// Runs one step of compaction.
     pub(super) fn compact(&self, step: &Compaction) -> Result<Compacted, EngineError> {
         point::arrive("compaction", Moment::Before);
         self.home.let_go()?;
@@ -501,7 +502,7 @@ impl Base {
             let strategy = Leveled::default()
                 .with_l0_threshold(RUNS_MERGED)
                 .with_table_target_size(step.table_bytes);
-            // Views read tables of their own, so the tree need not keep older versions for them.
+            // Views hold their own table lists, so the tree need not keep older versions for them.
             let mut compacted = tree.compact(Arc::new(strategy), self.visible.get()).map_err(told);
             self.waste().look(tree);
             let is_worth_it =
@@ -564,18 +565,19 @@ impl Base {
         self.filter_bytes_max.load(Ordering::Relaxed)
     }
 
-    /// Changes the memory for filters, from the next change of the tables on.
+    /// Sets the memory limit for filters, which takes effect when the tables next change.
     pub(super) fn limit_filters(&self, bytes: u64) {
         self.filter_bytes_max.store(bytes, Ordering::Relaxed);
     }
 
-    /// Bytes of blocks, filters and lists of parts in memory. So many `engines` share the blocks.
+    /// Returns the memory used by cached blocks, filters and partition lists. The block cache is
+    /// divided evenly among `engines`.
     pub(super) fn cached_bytes(&self, engines: u16) -> u64 {
         self.cache.size() / u64::from(engines)
             + self.tables().map_or(0, |tables| tables.memory_bytes())
     }
 
-    /// The tree's size. Reads the directory, so not for a thread that must not wait.
+    /// Returns the tree's size. This reads the directory, so it may block.
     pub(super) fn figures(&self) -> Figures {
         let tree = self.tree();
         tree.as_ref().map(weigh).unwrap_or_default()
@@ -584,7 +586,7 @@ impl Base {
 
 fn weigh(tree: &AnyTree) -> Figures {
     Figures {
-        // Separated values included.
+        // This includes the values that are stored in separate files.
         bytes: tree.disk_space(),
         long_value_bytes: internals::separated_bytes(tree),
         records: tree.approximate_len() as u64,
@@ -595,19 +597,19 @@ fn weigh(tree: &AnyTree) -> Figures {
 /// Records to be written to the tree.
 pub(super) struct Changes {
     pub(super) view: Box<dyn View>,
-    /// How many there are.
+    /// The number of records in `view`.
     pub(super) records: u64,
 }
 
-/// One step of compaction.
+/// The parameters for one step of compaction.
 pub(super) struct Compaction {
     pub(super) table_bytes: u64,
     pub(super) flush_bytes: u64,
     pub(super) pace: Pace,
     pub(super) is_short: bool,
-    /// Visits pass many tombstones: all tables are merged to drop them.
+    /// True to merge all tables and drop their tombstones, because scans have skipped many.
     pub(super) purges: bool,
-    /// The overlay, to find out whether a flush of it would free enough space to be worth it.
+    /// The overlay, for estimating whether flushing it would free enough space to be worthwhile.
     pub(super) recent: Option<Changes>,
 }
 

@@ -10,21 +10,21 @@ use crate::work::{FetchedRange, Records};
 
 type Record = (Vec<u8>, Bytes);
 
-/// Records of the tree, in the order of a visit.
+/// An iterator over the on-disk tree's records, in scan order.
 pub(super) struct Below<'a> {
     pin: &'a Pin,
     way: Way,
     from: Vec<u8>,
     to: Vec<u8>,
-    /// The records that were read ahead, and which of them are still to come.
+    /// The prefetched records, and the range of indexes that have not been returned yet.
     held: Option<(&'a Records, std::ops::Range<usize>)>,
     /// The range to read from the tree once it is needed; `None`: no such range is left, or reading
     /// it has begun.
     rest: Option<(Vec<u8>, Vec<u8>)>,
     range: Option<Range<'a>>,
-    /// Deleted records that were passed.
+    /// The number of tombstones skipped.
     passed: u64,
-    /// `None`: nobody asked to remember the records.
+    /// The records returned so far, or `None` unless `remember` was called.
     seen: Option<VisitedRecords>,
 }
 
@@ -34,12 +34,12 @@ struct VisitedRecords {
     records: Records,
     /// The key up to which `records` is complete; `None`: not known for any key yet.
     until: Option<Vec<u8>>,
-    /// How many more bytes are remembered; `None`: the last record has exceeded the limit.
+    /// The remaining byte budget, or `None` once the last record has exceeded it.
     bytes_left: Option<usize>,
 }
 
 impl VisitedRecords {
-    /// Everything up to and including `key` was seen.
+    /// Records that all keys up to and including `key` have been scanned.
     fn pass(&mut self, way: Way, key: &[u8]) {
         way.set_bound(key, self.until.get_or_insert_default());
     }
@@ -80,8 +80,8 @@ impl<'a> Below<'a> {
         self.seen = Some(VisitedRecords { bytes_left: Some(bytes_max), ..Default::default() });
     }
 
-    /// The remembered records before the first one that `fits` refuses, and the range of keys that
-    /// they cover completely.
+    /// Returns the remembered records up to the first one that `fits` rejects, and the key range
+    /// that they cover completely.
     pub(super) fn into_seen(
         self,
         mut fits: impl FnMut(&[u8], &[u8]) -> bool,
@@ -109,13 +109,13 @@ impl<'a> Below<'a> {
         self.range.is_some()
     }
 
-    /// Deleted records that were passed since the last call.
+    /// Returns the number of tombstones skipped since the last call.
     pub(super) fn take_passed(&mut self) -> u64 {
         std::mem::take(&mut self.passed)
     }
 
-    /// The next record. `None` when there is none, or when none was found up to `limit`: this saves
-    /// passing deleted records behind it.
+    /// Returns the next record, or `None` at the end or if there is no record up to `limit`. The
+    /// limit avoids skipping the tombstones beyond it.
     pub(super) fn next(&mut self, limit: Option<&[u8]>) -> Result<Option<Record>, EngineError> {
         let next = self.read(limit)?;
         if let Some(seen) = &mut self.seen
@@ -167,8 +167,8 @@ impl FetchedRange {
         is_before_end && (to.is_empty() || self.from.as_slice() < to)
     }
 
-    /// Adds this range to `ranges`, which are in order. None of them contains another one, so their
-    /// ends are in order, too.
+    /// Adds this range to the sorted `ranges`. No range in the list contains another, so the
+    /// ranges' ends are sorted too.
     pub(super) fn add_to(self, ranges: &mut Vec<Self>) {
         let at = ranges.partition_point(|known| known.from < self.from);
         if !ranges.iter().skip(at.saturating_sub(1)).take(2).any(|known| known.contains(&self)) {

@@ -16,10 +16,10 @@ const OVERHEAD_BYTES: u64 = 160;
 /// Space is allocated at the start for records of this size, so that the tables never grow in the
 /// middle of a command.
 const EXPECTED_BYTES: u64 = 384;
-/// A record may take at most the cache's size divided by this.
+/// The maximum size of a cached record, as a divisor of the cache size.
 const SHARE: u64 = 16;
-/// A value this short is copied: it may be a slice of a block of the tree, and would keep the whole
-/// block alive.
+/// Values shorter than this are copied, because a value may be a slice of a table block and would
+/// keep the whole block alive.
 const COPIED_BYTES: usize = 4096;
 
 /// A full cache puts new records into a probation queue, and evicts records that pass through the
@@ -70,7 +70,7 @@ impl Weighter<Box<[u8]>, Option<Bytes>> for Weigh {
 type Records =
     Cache<Box<[u8]>, Option<Bytes>, Weigh, Seeded, DefaultLifecycle<Box<[u8]>, Option<Bytes>>>;
 
-/// The cache.
+/// A size-limited cache of records, which also caches the absence of keys.
 pub(super) struct RecordCache {
     records: Records,
     value_bytes_max: usize,
@@ -94,12 +94,13 @@ impl RecordCache {
         Self { records, value_bytes_max: usize::try_from(bytes / SHARE).unwrap_or(usize::MAX) }
     }
 
-    /// What is known about `key`: its value, or that it is absent (`Some(None)`).
+    /// Returns the cached value of `key`, `Some(None)` if the key is known to be absent, or `None`
+    /// on a cache miss.
     pub(super) fn get(&self, key: &[u8]) -> Option<&Option<Bytes>> {
         self.records.get(key)
     }
 
-    /// True when `key` is known.
+    /// Returns true if the cache has the value or the absence of `key`.
     pub(super) fn knows(&self, key: &[u8]) -> bool {
         self.records.contains_key(key)
     }
@@ -108,7 +109,7 @@ impl RecordCache {
     /// bytes long. Keys that nobody has read are not added: a load of new keys would drive out
     /// records that are in use, and new keys are in the overlay for a while anyway.
     pub(super) fn put(&mut self, key: &[u8], len: usize, value: impl FnOnce() -> Bytes) {
-        // Records without a value are indexes: they are visited, never looked up.
+        // Records with an empty value are index entries, which are scanned but never looked up.
         if len > 0 && len <= self.value_bytes_max {
             let Some(mut known) = self.records.get_mut(key) else { return };
             if known.is_some() {
@@ -124,7 +125,7 @@ impl RecordCache {
         self.records.remove(key);
     }
 
-    /// Adds what was read from the tree for `key`.
+    /// Caches the result of reading `key` from the tree.
     pub(super) fn admit(&mut self, key: Box<[u8]>, value: Option<Bytes>) {
         let value = value.map(|value| {
             if value.len() < COPIED_BYTES { Bytes::copy_from_slice(&value) } else { value }
@@ -150,7 +151,7 @@ impl RecordCache {
         self.records.clear();
     }
 
-    /// How many bytes it holds.
+    /// Returns the size of the cached records in bytes.
     pub(super) fn bytes(&self) -> u64 {
         self.records.weight()
     }

@@ -7,7 +7,7 @@ pub(super) fn is_full(kind: std::io::ErrorKind) -> bool {
     matches!(kind, std::io::ErrorKind::StorageFull | std::io::ErrorKind::QuotaExceeded)
 }
 
-/// Stored bytes are not what this engine writes.
+/// Creates the error for corrupt stored data.
 pub(super) fn damage(what: &str) -> EngineError {
     EngineError::Damage(what.to_owned())
 }

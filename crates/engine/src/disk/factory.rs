@@ -18,9 +18,9 @@ use crate::factory::{EngineFactory, EngineKind};
 /// The memory that a disk engine may use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct DiskOptions {
-    /// Memory for records and blocks that were read or written lately, and for the marks of keys.
+    /// The memory for cached records, blocks and key marks.
     pub cache_bytes: u64,
-    /// Records that are not durable are flushed when they are larger than this.
+    /// The size of unflushed records that triggers a flush.
     pub flush_bytes: u64,
 }
 
@@ -30,26 +30,26 @@ impl Default for DiskOptions {
     }
 }
 
-/// Larger overlays save few writes, and a start has more of the log to replay.
+/// The maximum flush size. Larger overlays save few writes, and lengthen the log replay at startup.
 const FLUSH_BYTES_MAX: u64 = 16 * 1024 * 1024;
-/// Smaller overlays cost more in rewritten tables than they save in memory.
+/// The minimum flush size. Smaller overlays cost more in rewritten tables than they save in memory.
 const FLUSH_BYTES_MIN: u64 = 8 * 1024 * 1024;
-/// The same for one of many engines in a process, each of which has as much less data.
+/// The minimum flush size if a process has many engines, each with proportionally less data.
 const PART_FLUSH_BYTES_MIN: u64 = 1024 * 1024;
-/// Smaller tables would make too many files.
+/// The minimum table size. Smaller tables would create too many files.
 const TABLE_BYTES_MIN: u64 = 1024 * 1024;
 const HELD_BYTES_MIN: u64 = 1024 * 1024;
 
 impl DiskOptions {
-    /// Options for `cache_bytes` of caches. Overlays are in proportion: at most three, each of
-    /// which takes twice its records' size in memory.
+    /// Returns the options for `cache_bytes` of caches, with a proportional flush size. There are
+    /// at most three overlays, and each uses twice the size of its records in memory.
     #[must_use]
     pub fn with_cache(cache_bytes: u64) -> Self {
         let flush_bytes = (cache_bytes / 8).clamp(FLUSH_BYTES_MIN, FLUSH_BYTES_MAX);
         Self { cache_bytes, flush_bytes }
     }
 
-    /// Those of one of `parts` engines in a process.
+    /// Returns the options for one of `parts` engines in a process.
     pub(super) fn part(self, parts: u16) -> Self {
         let (parts, least) = (u64::from(parts.max(1)), self.flush_bytes.min(PART_FLUSH_BYTES_MIN));
         Self {
@@ -65,23 +65,23 @@ impl DiskOptions {
         (4 * self.flush_bytes).max(TABLE_BYTES_MIN)
     }
 
-    /// How much may be read ahead for one batch, since an entry may name thousands of large values.
-    /// Beyond that, the batch waits for the device when it needs a record.
+    /// Returns the prefetch limit for one batch, since an entry may refer to thousands of large
+    /// values. Beyond the limit, the batch blocks on the disk when it needs a record.
     pub(super) fn held_bytes_max(self) -> u64 {
         (4 * self.flush_bytes).max(HELD_BYTES_MIN)
     }
 
-    /// The share of single records: five sixteenths of the cache.
+    /// Returns the size of the record cache: five sixteenths of the total.
     pub(super) fn record_cache_bytes(self) -> u64 {
         self.cache_bytes / 2 - self.range_cache_bytes()
     }
 
-    /// The share of whole ranges: three sixteenths.
+    /// Returns the size of the range cache: three sixteenths of the total.
     pub(super) fn range_cache_bytes(self) -> u64 {
         self.cache_bytes / 16 * 3
     }
 
-    /// The share of the marks of keys: a quarter.
+    /// Returns the size of the key mark cache: a quarter of the total.
     pub(super) fn marks_bytes(self) -> u64 {
         self.cache_bytes / 4
     }
@@ -101,9 +101,9 @@ impl DiskOptions {
 
 /// How many files of one tree stay open.
 const FILES_MAX: usize = 512;
-/// With fewer than this, nearly every cold read would open a file.
+/// The minimum number of open files per tree. With fewer, nearly every cold read would open a file.
 const FILES_MIN: usize = 16;
-/// Files that flushes and compactions have open.
+/// The number of file descriptors reserved for flushes and compactions.
 const FILES_OF_WORK: usize = 64;
 
 /// The result of opening a directory.
@@ -111,12 +111,13 @@ type Opened = Result<Option<DiskEngine>, EngineError>;
 
 /// Creates disk engines.
 pub struct DiskFactory {
-    /// Those of the whole process, as is the block cache, whose size can't change.
+    /// The options for the whole process. The block cache is process-wide too, and can't be
+    /// resized.
     options: DiskOptions,
     blocks: Arc<Cache>,
     /// How many files of one tree stay open.
     files_max: AtomicUsize,
-    /// This factory has one of so many parts of the caches and files.
+    /// The number of shares into which the caches and open files are divided. This factory has one.
     parts: u16,
     /// The directory that is being opened ahead of time.
     ahead: Mutex<Option<(PathBuf, JoinHandle<Opened>)>>,
@@ -129,13 +130,13 @@ impl fmt::Debug for DiskFactory {
 }
 
 impl DiskFactory {
-    /// For a panic hook: true if a disk engine will catch the panic at `place` on this thread, and
-    /// report it as damaged data. The hook must let the process go on then.
+    /// Returns true if a disk engine will catch the panic at `place` on this thread, and report it
+    /// as corrupt data. A panic hook must then let the process continue.
     pub fn takes_for_damage(place: &std::panic::Location<'_>) -> bool {
         guard::is_damage(place)
     }
 
-    /// Engines that share one block cache.
+    /// Creates a factory whose engines share one block cache.
     #[must_use]
     pub fn new(options: DiskOptions) -> Self {
         let blocks = Arc::new(Cache::with_capacity_bytes(options.block_cache_bytes()));
@@ -183,7 +184,7 @@ impl Opener {
         Ok(newest)
     }
 
-    /// The newest of the complete states; the others are removed when they are dropped.
+    /// Opens the newest complete state. The other states are removed when they are dropped.
     fn newest(
         &self,
         census: &Census,

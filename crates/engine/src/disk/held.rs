@@ -11,7 +11,8 @@ use bytes::Bytes;
 use crate::way::Way;
 use crate::work::{Fetched, FetchedRange};
 
-/// Nearly always empty, because caches rarely drop what was just read.
+/// The prefetched records that are pinned for the next batch. Nearly always empty, because the
+/// caches rarely evict a record that was just read.
 #[derive(Debug, Default)]
 pub(super) struct HeldRecords {
     records: BTreeMap<Box<[u8]>, Option<Bytes>>,
@@ -30,17 +31,18 @@ impl HeldRecords {
         fetched.ranges.into_iter().for_each(|range| range.add_to(&mut self.ranges));
     }
 
-    /// How many bytes it holds.
+    /// Returns the size of the pinned values in bytes.
     pub(super) fn bytes(&self) -> u64 {
         self.bytes
     }
 
-    /// What is known about `key`: its value, or that it is absent (`Some(None)`).
+    /// Returns the pinned value of `key`, `Some(None)` if the key is known to be absent, or `None`
+    /// if it was not prefetched.
     pub(super) fn get(&self, key: &[u8]) -> Option<&Option<Bytes>> {
         if self.records.is_empty() { None } else { self.records.get(key) }
     }
 
-    /// What is known about the first records of a visit from `from` to `to`.
+    /// Returns the prefetched range that covers the start of a scan from `from` to `to`.
     pub(super) fn range(&self, way: Way, from: &[u8], to: &[u8]) -> Option<&FetchedRange> {
         match way {
             Way::Up => {

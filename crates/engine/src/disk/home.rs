@@ -35,7 +35,7 @@ const LEAVING: &str = "leaving";
 /// The mode of a directory that only its owner may use.
 const PRIVATE: u32 = 0o700;
 
-/// The directory of one state. It is removed with its last user if the state is incomplete or was
+/// The directory of one state. Dropping it removes the directory if the state is incomplete or
 /// retired.
 #[derive(Debug)]
 pub(super) struct Home {
@@ -43,14 +43,14 @@ pub(super) struct Home {
     number: u64,
     kept: AtomicBool,
     note: Mutex<Vec<u8>>,
-    /// For a shadow: the temporary directory made for it, which is removed with it.
+    /// The temporary directory that contains a shadow copy, and is removed with the copy.
     within: Option<TempDir>,
 }
 
 /// The states in a directory.
 #[derive(Debug, Default)]
 pub(super) struct Census {
-    /// Numbers of all states, and of the complete ones.
+    /// The numbers of all states. `whole` has the numbers of the complete states.
     pub(super) all: Vec<u64>,
     pub(super) whole: Vec<u64>,
 }
@@ -63,7 +63,7 @@ fn number_of(name: &str, prefix: &str) -> Option<u64> {
 impl Census {
     /// Lists the states in `dir`, which is created if missing.
     pub(super) fn take(dir: &Path) -> io::Result<Self> {
-        // The tree makes its files for everybody to read, so this directory must keep others out.
+        // The tree creates world-readable files, so this directory must keep other users out.
         fs::DirBuilder::new().recursive(true).mode(PRIVATE).create(dir)?;
         Self::look(dir)
     }
@@ -90,19 +90,19 @@ impl Census {
 
 #[expect(clippy::disallowed_methods, reason = "the engine's own directory, see above")]
 impl Home {
-    /// A place for a new state.
+    /// Returns the directory for a new state.
     pub(super) fn new(dir: &Path, number: u64) -> Self {
         let (kept, note) = (AtomicBool::new(false), Mutex::default());
         Self { dir: dir.to_owned(), number, kept, note, within: None }
     }
 
-    /// The place of a complete state.
+    /// Returns the directory of an existing complete state.
     ///
     /// # Errors
-    /// Its mark can't be read, or is wrong.
+    /// The state's marker file is unreadable or invalid.
     pub(super) fn of_whole(dir: &Path, number: u64) -> Result<Self, EngineError> {
         let home = Self::new(dir, number);
-        // Order matters: even when something is wrong with the mark, we must not remove the state.
+        // Order matters: the state must not be removed even if its marker file is invalid.
         home.kept.store(true, Ordering::Release);
         let bytes = fs::read(home.mark())?;
         let body = bytes.strip_prefix(MAGIC).and_then(<[u8]>::split_first_chunk::<4>);
@@ -152,7 +152,7 @@ impl Home {
         self.kept.load(Ordering::Acquire) || self.within.is_some()
     }
 
-    /// The place for a new state beside this one.
+    /// Returns the directory for a new state next to this one.
     pub(super) fn successor(&self) -> io::Result<Self> {
         Ok(Self::new(&self.dir, Census::take(&self.dir)?.next()))
     }
@@ -162,13 +162,13 @@ impl Home {
         self.dir.join(format!("state-{}", self.number))
     }
 
-    /// Gives each file in the state's directories a hard link, until [`Home::let_go`]. Opening a
-    /// tree removes files that a compaction has read or half written. After a load these can be
-    /// gigabytes, and the start would wait while their space is freed. With the link, opening
-    /// removes only a name, which is quick.
+    /// Adds a hard link to each file of the state, until [`Home::let_go`]. Opening a tree removes
+    /// files that a compaction has consumed or half written. After a load these can be gigabytes,
+    /// and startup would wait while their space is freed. With the link, opening removes only a
+    /// name, which is quick.
     pub(super) fn keep_until_later(&self) {
         if self.within.is_none() {
-            // Where this is not possible, opening just takes longer.
+            // If linking fails, opening just takes longer.
             drop(self.name_again());
         }
     }
@@ -226,8 +226,8 @@ impl Home {
     /// Marks the state as complete. All of it must be durable.
     pub(super) fn seal(&self, note: &[u8]) -> io::Result<()> {
         point::arrive("seal", Moment::Before);
-        // Order matters: the state's directory is durable in its parent before the mark that names
-        // it.
+        // Order matters: the state's directory entry must be durable before the marker file that
+        // refers to it.
         sync_dir(&self.dir)?;
         let temporary = self.dir.join(format!("whole-{}.tmp", self.number));
         let mut file = fs::File::create(&temporary)?;
@@ -252,8 +252,8 @@ impl Home {
     /// Removes the state's files.
     pub(super) fn remove(&self) -> io::Result<()> {
         point::arrive("removal", Moment::Before);
-        // Order matters: a state without its mark is ignored. If the files went first, the mark
-        // would name half a state.
+        // Order matters: a state without its marker file is ignored. If the data files were removed
+        // first, the marker would refer to half a state.
         match fs::remove_file(self.mark()) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
             _ => sync_dir(&self.dir)?,
@@ -267,10 +267,10 @@ impl Home {
         Ok(())
     }
 
-    /// Notes durably that the states in this directory must not be used again. A running node can
-    /// only stop, so it is the next start that acts on the note.
+    /// Durably records that the states in this directory are corrupt. A running node can only stop,
+    /// so the next start acts on this record.
     pub(super) fn note_damage(&self, what: &str) {
-        // If even that fails, a read after the restart meets the damage again.
+        // If this write fails too, a read after the restart detects the corruption again.
         let noted = fs::write(self.dir.join(DAMAGED), what).and_then(|()| sync_dir(&self.dir));
         drop(noted);
     }
@@ -279,13 +279,13 @@ impl Home {
 impl Drop for Home {
     fn drop(&mut self) {
         if !self.kept.load(Ordering::Acquire) {
-            // What can't be removed now is removed at the next start.
+            // Anything that can't be removed here is removed at the next start.
             drop(self.remove());
         }
     }
 }
 
-/// Fails when damage was noted in `dir`.
+/// Fails if corruption was recorded in `dir`.
 #[expect(clippy::disallowed_methods, reason = "the engine's own directory, see above")]
 pub(super) fn check_damage(dir: &Path) -> Result<(), EngineError> {
     match fs::read_to_string(dir.join(DAMAGED)) {

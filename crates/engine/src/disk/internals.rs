@@ -62,9 +62,9 @@ pub(super) fn stale_files(tree: &AnyTree) -> Vec<(BlobFile, u64)> {
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Records {
     pub(super) all: u64,
-    /// Those above the last level, which may replace others.
+    /// The records above the last level, which may replace older records.
     pub(super) unmerged: u64,
-    /// The deletions among the unmerged ones.
+    /// The tombstones among the unmerged records.
     pub(super) unmerged_tombstones: u64,
 }
 

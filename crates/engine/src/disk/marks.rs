@@ -18,7 +18,8 @@ use std::hash::{BuildHasher, RandomState};
 
 use siphasher::sip128::SipHasher13;
 
-/// Keys of one bucket: as many as fit into two cache lines, which the processor fetches together.
+/// The number of keys per bucket: as many as fit into two cache lines, which the processor fetches
+/// together.
 const KEYS: usize = 12;
 const WORDS: usize = 64;
 const BUCKET_BYTES: usize = 128;
@@ -29,7 +30,7 @@ const PAGE_BYTES: u64 = 4096;
 const _: () = assert!(HEAD_WORDS + KEYS * TAG_WORDS == WORDS && WORDS * 2 == BUCKET_BYTES);
 // A word of the bucket has one bit for each key.
 const _: () = assert!(KEYS <= u16::BITS as usize);
-/// How many changes are looked up side by side.
+/// The number of changes whose buckets are loaded together.
 const TOGETHER: usize = 16;
 /// Memory for this many changes is kept after a batch.
 const CHANGES_KEPT: usize = 4096;
@@ -38,19 +39,19 @@ const CHANGES_KEPT: usize = 4096;
 /// hand passed; (2) the clock hand; (3) a bit for each key that is absent; (4) not used. Then come
 /// the first words of all keys' tags, their second words, and so on.
 type Bucket = [u16; WORDS];
-/// The first word is never 0, because that means a free place.
+/// A key's hash tag. The first word is never 0, because 0 marks a free slot.
 type Tag = [u16; TAG_WORDS];
 
-/// What is known about a key.
+/// A key's mark, which states whether the key has a plain record or no record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Mark {
-    /// The record exists and is plain.
+    /// The record exists and has no associated data, such as an expiry.
     Plain,
     /// There is no record.
     Absent,
 }
 
-/// What identifies a key here.
+/// The bucket and the hash tag that identify a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Identity {
     bucket: usize,
@@ -77,7 +78,7 @@ pub(super) struct Marks {
     changes: Vec<Change>,
     /// True if the most recent put or delete was noted, as the last element of `changes`.
     last_is_noted: bool,
-    /// How many keys were put into a free place so far.
+    /// The number of marks that have been stored in a free slot so far.
     placed: u64,
 }
 
@@ -123,17 +124,17 @@ fn set_mark(bucket: &mut Bucket, at: usize, mark: Mark) {
 /// Where a mark was placed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Placed {
-    /// The key was there already.
+    /// The key already had a slot.
     Again,
-    /// In a free place.
+    /// The mark was stored in a free slot.
     Free,
-    /// In the place of another mark, which is lost.
+    /// The mark evicted another key's mark.
     DrivingOut,
 }
 
-/// Chooses the mark to remove. Absent keys go first, because many are asked for once and never put.
-/// Then "second chance" decides: a key that was put again since the clock hand passed stays for
-/// another round.
+/// Chooses the mark to evict. Absent keys go first, because many are looked up once and never
+/// written. Otherwise the clock algorithm decides: a key that was written again since the clock
+/// hand passed stays for another round.
 fn victim(bucket: &mut Bucket) -> usize {
     if bucket[2] != 0 {
         return bucket[2].trailing_zeros() as usize;
@@ -219,7 +220,7 @@ impl Marks {
         key.first().and_then(|space| self.spaces.get(usize::from(*space))) == Some(&true)
     }
 
-    /// What was known about `key` when the last batch ended.
+    /// Returns the mark of `key` as of the end of the last batch.
     pub(super) fn of(&self, key: &[u8]) -> Option<Mark> {
         if !self.may_have(key) {
             return None;
@@ -289,11 +290,12 @@ impl Marks {
         }
     }
 
-    /// Takes in the changes of the batch.
+    /// Applies the changes of the finished batch to the marks.
     pub(super) fn end_batch(&mut self) {
         let changes = std::mem::take(&mut self.changes);
         for changes in changes.chunks(TOGETHER) {
-            // This loop loads the buckets side by side; the next one uses them.
+            // This loop loads the buckets into the CPU cache in parallel, and the next loop uses
+            // them.
             let bits = |change: &Change| self.bucket(change.identity.bucket).map_or(0, |it| it[0]);
             std::hint::black_box(changes.iter().map(bits).fold(0, |all, bits| all | bits));
             for Change { identity, plain } in changes {
@@ -411,7 +413,7 @@ mod tests {
         );
         keys.clear();
         assert_eq!(keys.of(&key(3)), None);
-        // A forgotten mark must not describe the next key that gets its place.
+        // An evicted mark must not describe the next key that gets its slot.
         let mut keys = Marks::new(1);
         assert!((0..12).all(|n| !keys.mark_absent(&key(n))), "there are twelve places");
         mark(&mut keys, 100..112);

@@ -25,8 +25,8 @@ fn take_next(cursors: &mut [Cursor<'_>], way: Way) -> Option<(Vec<u8>, Bytes)> {
     Some((key, value))
 }
 
-/// Visits `layers`, the newest first, together with the records of the tree. The direction is that
-/// of `trail`, which counts the deleted records that are passed.
+/// Scans `layers`, ordered newest first, merged with the records of the on-disk tree. `trail` sets
+/// the direction, and counts the skipped tombstones.
 pub(super) fn visit(
     layers: &[&dyn Reader],
     mut tree: Option<&mut Below<'_>>,
@@ -47,7 +47,7 @@ pub(super) fn visit(
             below = tree.next(in_memory)?;
             trail.pass(tree.take_passed());
         }
-        // When memory has no key up to that of the tree's record, that record is the next answer.
+        // If no in-memory layer has a key at or before the tree's record, that record comes next.
         let is_next = |(key, _): &mut (Vec<u8>, Bytes)| {
             in_memory.is_none_or(|next| way.compare(key, next).is_lt())
         };

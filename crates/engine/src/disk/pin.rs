@@ -16,7 +16,7 @@ use crate::way::Way;
 pub(super) struct Pin {
     base: Arc<Base>,
     tables: Option<Arc<Tables>>,
-    /// For a key of the tree, whether a range must read its value.
+    /// Decides, for a stored key, whether a range scan must read the key's value.
     needs_value: fn(&[u8]) -> bool,
 }
 
@@ -83,11 +83,11 @@ impl Drop for Pin {
 type Items = Box<dyn Iterator<Item = lsm_tree::Result<(UserKey, Option<UserValue>)>> + Send>;
 type Record = (Vec<u8>, Bytes);
 
-/// What [`Range::next`] has found.
+/// The result of [`Range::next`].
 pub(super) enum Next {
-    /// This record.
+    /// The next record.
     Record(Record),
-    /// No record up to the limit, only deleted ones; there may be records behind it.
+    /// Only tombstones were found up to the limit. There may be records beyond the limit.
     Passed,
     /// The range has ended.
     End,
@@ -107,13 +107,13 @@ pub(super) struct Range<'a> {
 }
 
 impl Range<'_> {
-    /// Deleted records that were passed since the last call.
+    /// Returns the number of tombstones skipped since the last call.
     pub(super) fn take_passed(&mut self) -> u64 {
         std::mem::take(&mut self.passed)
     }
 
-    /// The next record, even if it lies beyond `limit`: the limit only stops the passing of deleted
-    /// records.
+    /// Returns the next record, even if it lies beyond `limit`, which only stops the skipping of
+    /// tombstones.
     pub(super) fn next(&mut self, limit: Option<&[u8]>) -> Result<Next, EngineError> {
         loop {
             let next = match self.long.pop() {

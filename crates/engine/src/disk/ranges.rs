@@ -26,21 +26,21 @@ const RECORD_BYTES: u64 = 128;
 /// Memory counted for each range besides its records. It is set high to limit the number of ranges,
 /// and so the work of choosing which to drop.
 const RANGE_BYTES: u64 = 2048;
-/// A range may take at most the cache's size divided by this.
+/// The maximum size of a cached range, as a divisor of the cache size.
 const SHARE: u64 = 4;
 /// A full cache drops ranges until its size divided by this is free.
 const DROPPED_SHARE: u64 = 8;
-/// A value this short is copied: it may be a slice of a block of the tree, and would keep the whole
-/// block alive.
+/// Values shorter than this are copied, because a value may be a slice of a table block and would
+/// keep the whole block alive.
 const COPIED_BYTES: usize = 4096;
 /// A range is first loaded after this many misses. If it turns out too large for that count, the
 /// next try waits until the count has grown by this factor.
 const MISSES_MIN: u64 = 4;
-/// One miss costs about as much as loading so many bytes.
+/// The number of bytes whose loading costs about as much as one cache miss.
 const BYTES_PER_MISS: u64 = 16 * 1024;
 /// Misses are counted for at most this many ranges. Then the counts start again.
 const MISSED_MAX: usize = 4096;
-/// The most ranges of one load.
+/// The maximum number of ranges in one load.
 const LOADED_MAX: usize = 64;
 /// The initial capacity of the buffer in which a visit assembles each key.
 const VISITED_KEY_BYTES: usize = 64;
@@ -50,7 +50,7 @@ const VISITED_KEY_BYTES: usize = 64;
 pub(super) struct Range {
     records: BTreeMap<RangeKey, Bytes>,
     bytes: u64,
-    /// When it was last read; 0: never.
+    /// The logical time of the range's last read, or 0 if it was never read.
     read_at: Cell<u64>,
 }
 
@@ -102,11 +102,11 @@ impl Range {
 #[derive(Debug)]
 struct Missed {
     count: u64,
-    /// The count at which it is loaded.
+    /// The number of misses at which the range is loaded.
     due: u64,
 }
 
-/// The ranges that another thread is to read, each with the most bytes that it may have.
+/// The ranges for another thread to load, each with its size limit in bytes.
 #[derive(Debug)]
 pub(super) struct Load {
     grouping: Grouping,
@@ -141,16 +141,16 @@ impl Load {
 /// The changes of a range since its load began, in order.
 type Changes = Vec<(Box<[u8]>, Option<Bytes>)>;
 
-/// Ranges are known by their [numbers](Grouping).
+/// A cache of entire ranges, keyed by their [numbers](Grouping).
 #[derive(Debug, Default)]
 pub(super) struct RangeCache {
     grouping: Option<Grouping>,
     bytes_max: u64,
     ranges: BTreeMap<u64, Range>,
     bytes: u64,
-    /// No range after this one has a record.
+    /// The highest range number that may have records.
     last: Option<u64>,
-    /// Stands in for every range after `last`.
+    /// The empty range that represents every range after `last`.
     empty: Range,
     reads: Cell<u64>,
     missed: RefCell<BTreeMap<u64, Missed>>,
@@ -180,7 +180,7 @@ impl RangeCache {
         *self = Self { grouping, last, loading, dropped, ..Self::new(self.bytes_max) };
     }
 
-    /// Gives the cache another size. Loads that were planned for the old one might never fit.
+    /// Resizes the cache, and cancels planned loads, which might never fit the new size.
     pub(super) fn resize(&mut self, bytes_max: u64) {
         self.bytes_max = bytes_max;
         (self.missed, self.due) = Default::default();
@@ -191,7 +191,7 @@ impl RangeCache {
         self.grouping
     }
 
-    /// How many bytes it holds.
+    /// Returns the size of the cache's contents in bytes.
     pub(super) fn bytes(&self) -> u64 {
         self.bytes + self.loading_bytes
     }
@@ -201,7 +201,7 @@ impl RangeCache {
         self.grouping?.number_of(key)
     }
 
-    /// The range of `key`, for a read, if it is here.
+    /// Returns the range that contains `key` if it is cached, and records the read.
     #[inline]
     pub(super) fn of_key(&self, key: &[u8]) -> Option<&Range> {
         let number = self.number_of(key)?;
@@ -216,7 +216,7 @@ impl RangeCache {
         Some(range)
     }
 
-    /// The range that has all keys from `from` to `to`, if it is here.
+    /// Returns the cached range that contains all keys from `from` to `to`, if there is one.
     pub(super) fn of_keys(&self, (from, to): (&[u8], &[u8])) -> Option<&Range> {
         self.grouping?.is_one_range(from, to).then(|| self.of_key(from))?
     }
@@ -314,8 +314,8 @@ impl RangeCache {
         }
     }
 
-    /// Drops the empty ranges first, and then those that were not read for longest. So new ranges
-    /// that nobody reads drive out none that is in use.
+    /// Evicts empty ranges first, and then the least recently read. New ranges that are never read
+    /// therefore displace no range that is in use.
     #[cold]
     fn evict(&mut self) {
         let rank = |range: &Range| (!range.records.is_empty(), range.read_at.get());
@@ -334,7 +334,8 @@ impl RangeCache {
         (!self.dropped.is_empty()).then(|| std::mem::take(&mut self.dropped))
     }
 
-    /// The next load, on the present state. [`RangeCache::end_load`] must follow.
+    /// Starts the next load, which must read the current state. [`RangeCache::end_load`] must
+    /// follow.
     pub(super) fn begin_load(&mut self) -> Option<Load> {
         let (grouping, due) = (self.grouping?, self.due.get_mut());
         due.retain(|(number, _)| !self.ranges.contains_key(number));
@@ -352,7 +353,7 @@ impl RangeCache {
         Some(Load { grouping, wanted })
     }
 
-    /// Takes in what was loaded, with the changes since.
+    /// Caches the loaded ranges, after applying the changes made during the load.
     pub(super) fn end_load(&mut self, loaded: Loaded) {
         let mut loading = self.loading.take().unwrap_or_default();
         self.loading_bytes = 0;

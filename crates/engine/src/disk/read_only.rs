@@ -17,14 +17,14 @@ use crate::way::Way;
 
 pub(super) struct DiskCopy {
     overlays: Overlays,
-    /// Answers for the engine itself, also from the device.
+    /// Serves reads in place of the engine, including reads from the disk.
     view: DiskView,
     base: Arc<Base>,
 }
 
-/// Records that are known without the device.
+/// The records that can be read without disk access.
 struct Overlays {
-    /// The newest first.
+    /// The overlays, newest first.
     layers: Vec<Box<dyn Engine>>,
     /// True when there is nothing below the overlays.
     is_all: bool,
@@ -60,7 +60,7 @@ impl Overlays {
         let found = self.gaps.visit_around(way, range, |from, to, trail| {
             merge::visit(&layers, None, (from, to), trail, visitor)
         });
-        // The engine finds these gaps again by itself.
+        // Discard the discovered gaps, which the engine will rediscover.
         found.map(drop)
     }
 }

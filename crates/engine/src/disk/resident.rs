@@ -14,7 +14,7 @@ use crate::memory::MemoryEngine;
 use crate::way::Way;
 use crate::work::{Fetched, Prefetch};
 
-/// What is known without the device.
+/// The in-memory layers, which can be read without disk access.
 pub(super) struct Resident {
     pub(super) cache: RecordCache,
     pub(super) ranges: RangeCache,
@@ -90,7 +90,7 @@ impl Resident {
         Err(Deferral::NotInMemory.into())
     }
 
-    /// Learns from the read of `fetched`: the gaps that it found, and the ranges that it needed.
+    /// Records the gaps that `fetched` discovered, and counts its reads as range cache misses.
     pub(super) fn learn_from(&mut self, fetched: &mut Fetched) {
         fetched.records.iter().for_each(|(key, _)| self.ranges.miss(key));
         fetched.ranges.iter().for_each(|range| self.ranges.miss(&range.from));
@@ -104,14 +104,15 @@ impl Resident {
         std::iter::once(&self.recent).chain(&self.flushing)
     }
 
-    /// Has the overlays load into the processor's cache what looking up `keys` will touch.
+    /// Prefetches into the CPU cache the overlay nodes that lookups of `keys` will touch.
     pub(super) fn expect(&self, keys: &[&[u8]]) {
         for layer in self.layers() {
             layer.expect(keys);
         }
     }
 
-    /// What a write must know about the record of `key` that it replaces or removes.
+    /// Returns what a write needs to know about the record of `key` before replacing or removing
+    /// it.
     pub(super) fn replaced(&self, key: &[u8]) -> Result<Replaced<'_>, EngineError> {
         if let Some(range) = self.ranges.of_key(key) {
             return Ok(range.get(key).into());

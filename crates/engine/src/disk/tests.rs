@@ -30,7 +30,7 @@ type Model = BTreeMap<Vec<u8>, Bytes>;
 /// Small enough that flushes and compactions happen many times in a test.
 const SMALL: DiskOptions = DiskOptions { cache_bytes: 64 * 1024, flush_bytes: 48 * 1024 };
 
-/// Fresh engines, each in a directory of its own that is removed with this.
+/// Creates fresh engines, each in a temporary directory that is removed when this value is dropped.
 struct Dirs(Vec<tempfile::TempDir>);
 
 impl Dirs {
@@ -45,7 +45,7 @@ fn filling(dir: &Path, options: DiskOptions) -> Box<dyn Engine> {
     DiskFactory::new(options).fresh(dir).unwrap()
 }
 
-/// An empty engine, as a running node has it.
+/// Returns an empty, sealed engine, as in a running node.
 fn fresh(dir: &Path, options: DiskOptions) -> Box<dyn Engine> {
     let mut engine = filling(dir, options);
     engine.seal(b"").unwrap();
@@ -152,7 +152,7 @@ fn keys_longer_than_the_tree_takes_keep_their_order() {
     }
 }
 
-/// Needs for reading the records of `keys`.
+/// Returns prefetch requests for reading `keys`.
 fn needs(keys: &[Vec<u8>]) -> Vec<Prefetch> {
     keys.iter().cloned().map(Prefetch::from).collect()
 }
@@ -165,7 +165,7 @@ fn cold(dir: &Path) -> (Box<dyn Engine>, Model) {
     (DiskFactory::new(options).open(dir).unwrap().unwrap(), model)
 }
 
-/// Writes an entry, and does all work that the engine asks for. That must come to an end.
+/// Writes an entry, and runs all background work that the engine requests, which must terminate.
 fn write_and_work(engine: &mut DiskEngine) {
     let next = engine.applied() + 1;
     engine.put(&(next % 17).to_le_bytes(), Bytes::from(vec![1; 2_000])).unwrap();

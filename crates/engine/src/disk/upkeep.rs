@@ -20,7 +20,7 @@ use crate::work::{Work, WorkKind};
 pub(super) enum Outcome {
     Flushed(Result<bool, EngineError>),
     Compacted(Result<Compacted, EngineError>),
-    /// Whether the tree could be opened again now.
+    /// The result of reopening the tree, which is false if readers prevented it.
     Reopened(Result<bool, EngineError>),
     Loaded(Result<Loaded, EngineError>),
 }
@@ -28,7 +28,7 @@ pub(super) enum Outcome {
 /// The result, and the size of the tree after work that may have changed it.
 pub(super) type Report = (Outcome, Option<Figures>);
 
-/// Work that is under way on other threads.
+/// The work in progress on other threads.
 #[derive(Debug, Default)]
 pub(super) struct Busy {
     pub(super) flush: bool,
@@ -58,26 +58,27 @@ pub(super) enum Reopening {
 /// The state kept between calls of [`crate::Background::tidy`], which come once a second.
 #[derive(Debug, Default)]
 pub(super) struct Clock {
-    /// Calls since the last flush that began because the overlay was full.
+    /// The number of calls since the last flush that was triggered by a full overlay.
     quiet: u32,
     /// The applied index at the last estimate of how much a flush would free.
     looked_up_to: u64,
-    /// The count of tombstones passed by visits, as of the last purge.
+    /// The number of tombstones that scans had skipped at the last purge.
     passed_at_purge: u64,
     pub(super) throttle: Throttle,
 }
 
-/// All tables are merged, which drops their tombstones, when visits have passed this many for each
-/// record that the merge has to write. It then costs less than the visits did.
+/// All tables are merged, which drops their tombstones, once scans have skipped this many
+/// tombstones for each record that the merge must write. The merge then costs less than the scans
+/// did.
 const PASSED_PER_RECORD: u64 = 16;
 /// The fixed cost of a flush and a merge, in records.
 const PURGE_RECORDS: u64 = 16 * 1024;
 
-/// After this many calls of `tidy` without a flush of a full overlay, the engine is at rest and
-/// merges tables even for a small gain. It looks for such a gain at this interval, too.
+/// After this many calls of `tidy` without a flush of a full overlay, the engine counts as idle and
+/// merges tables even for a small gain. It also checks for such a gain at this interval.
 const QUIET: u32 = 10;
 
-/// A cache keeps its size while that differs from its part by at most the part divided by this.
+/// The caches are not resized while their size is within the target divided by this number.
 const TOLERATED_PART: u64 = 8;
 
 /// Whether the disk has space.
@@ -85,7 +86,7 @@ const TOLERATED_PART: u64 = 8;
 pub(super) struct DiskSpace {
     /// The disk was full, and nothing has succeeded since.
     pub(super) full: bool,
-    /// Nothing is written until [`crate::Background::checkpoint`] asks to try again.
+    /// True while writes are suspended until [`crate::Background::checkpoint`] requests a retry.
     pub(super) waits: bool,
     pub(super) is_short: bool,
 }
@@ -132,7 +133,7 @@ impl DiskEngine {
             recent: self.take_what_may_give_back(),
         };
         let mut work = Work::new(WorkKind::Compact, move || {
-            // Only one step: the engine asks for the next one, unless it was dropped.
+            // Run only one step. The engine requests the next step unless it was dropped.
             let compacted = base.compact(&step);
             let figures = base.figures();
             drop((step, base));
@@ -144,7 +145,8 @@ impl DiskEngine {
         work
     }
 
-    /// The overlay, if the engine is at rest and has not yet checked what a flush of it would free.
+    /// Returns the overlay if the engine is idle and has not yet estimated the space that flushing
+    /// it would free.
     fn take_what_may_give_back(&mut self) -> Option<Changes> {
         let is_time = self.clock.quiet >= QUIET && self.clock.looked_up_to < self.applied;
         if !is_time || self.in_batch || self.resident.flushing.is_some() {
@@ -179,8 +181,8 @@ impl DiskEngine {
         })
     }
 
-    /// Drops an overlay. Freeing its records takes long, so another thread does it, once no view
-    /// can add to them.
+    /// Drops an overlay. Freeing its records is slow, so another thread does that once no view can
+    /// add to the garbage.
     pub(super) fn leave(&mut self, overlay: MemoryEngine) {
         self.garbage.push(overlay.reclaim().clone());
         drop(overlay);
@@ -192,8 +194,8 @@ impl DiskEngine {
         Some(Work::new(WorkKind::Flush, move || garbage.finish()))
     }
 
-    /// The tables of records and marks have fixed sizes, so they begin anew, and are empty. A cache
-    /// that is nearly right is worth more than that.
+    /// Resizes the caches to one of `parts` shares. The record and mark caches have fixed sizes, so
+    /// resizing empties them. They are therefore kept if their size is nearly right.
     pub(super) fn resize(&mut self, parts: u16) {
         assert!(!self.in_batch, "the marks have the changes of an open batch");
         let (new, old) = (self.whole.part(parts), self.options.cache_bytes);
@@ -211,7 +213,7 @@ impl DiskEngine {
         self.base.limit_filters(new.filter_bytes());
     }
 
-    /// Frees caches, or loads ranges.
+    /// Returns a job that frees replaced caches or dropped ranges, or that loads ranges.
     fn range_work(&mut self) -> Option<Work> {
         if let Some(caches) = self.replaced.pop() {
             return Some(Work::new(WorkKind::Flush, move || drop(caches)));

@@ -13,21 +13,22 @@ use crate::gaps::{self, Gap, Known};
 use crate::way::Way;
 use crate::work::{Fetched, FetchedRange};
 
-/// How many records are remembered for [`View::take_fetched`], and how many bytes of them.
+/// The maximum number of records, and of their bytes, remembered for [`View::take_fetched`].
 const FETCHED_MAX: usize = 4096;
 const FETCHED_BYTES_MAX: usize = 8 * 1024 * 1024;
 
-/// A frozen overlay, and a pinned state of the base.
+/// A frozen copy of the overlays, and a pinned version of the on-disk tree.
 pub(super) struct DiskView {
-    /// The newest first.
+    /// Views of the overlays, newest first.
     layers: Vec<Box<dyn View>>,
     pin: Pin,
     applied: u64,
     epoch: u64,
     fetched: RefCell<(Vec<Read>, usize)>,
-    /// Ranges that were visited, and their bytes; `None`: nobody asked for them.
+    /// The scanned ranges and their size in bytes, or `None` unless `remember_ranges` was called.
     ranges: Option<RefCell<(Vec<FetchedRange>, usize)>>,
-    /// Ranges without records: those known when the view was taken, and those that it has found.
+    /// The gaps (ranges without records) that were known when the view was taken or that the view
+    /// has found.
     known: Known,
     found: RefCell<Vec<Gap>>,
     _counted: Arc<()>,
@@ -57,7 +58,7 @@ impl DiskView {
         }
     }
 
-    /// The same state once more; `layers` are new views of its overlays.
+    /// Returns another view of the same state. `layers` are new views of its overlays.
     pub(super) fn again(&self, layers: Vec<Box<dyn View>>) -> Self {
         let (at, counted) = ((self.applied, self.epoch), Arc::clone(&self._counted));
         Self::new(layers, self.pin.clone(), at, self.known.clone(), counted)

@@ -17,24 +17,25 @@ use super::internals;
 /// How busy the engine is.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum Pace {
-    /// Writes fill one flush after the other.
+    /// Writes trigger one flush after another.
     #[default]
     Busy,
-    /// There is time to merge for a small gain, too.
+    /// The engine is idle, so a merge is worthwhile even for a small gain.
     Rest,
 }
 
 /// Merging all tables must free at least the live bytes divided by this: one half while busy, a
-/// quarter at rest.
+/// quarter while idle.
 const BUSY_PART: u64 = 2;
 const REST_PART: u64 = 4;
-/// A smaller waste is ignored while busy. The first limit is for trees that consist mostly of
-/// separated values. The second is for records in tables, which are merged by themselves once there
-/// are enough runs.
+/// The minimum garbage that justifies a merge while busy. The first limit is for trees that consist
+/// mostly of separated values. The second is for records in tables, which are merged automatically
+/// once there are enough runs.
 const BUSY_BYTES: u64 = 32 * 1024 * 1024;
 const BUSY_RECORD_BYTES: u64 = 256 * 1024 * 1024;
-/// The smallest waste worth a merge at rest, for the same two kinds of trees. It is counted in
-/// flush sizes, because a slow writer is at rest between any two flushes.
+/// The minimum garbage that justifies a merge while idle, for trees with and without mostly
+/// separated values. It is counted in flush sizes, because a slow writer is idle between any two
+/// flushes.
 const REST_FLUSHES: u64 = 1;
 const REST_RECORD_FLUSHES: u64 = 4;
 /// Merging all tables is cheap when they are smaller than the separated values divided by this.
@@ -42,7 +43,7 @@ const CHEAP_PART: u64 = 8;
 /// The tree rewrites a value file when its unused bytes reach its size divided by this.
 const STALE_PART: u64 = 4;
 
-/// How much space can be freed.
+/// An estimate of the disk space that compaction can reclaim.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Waste {
     /// An estimate of the bytes that flushes have replaced or deleted since all tables were merged.
@@ -75,9 +76,9 @@ impl Weight {
 }
 
 impl Waste {
-    /// The estimate for a tree that was just opened, when nobody knows what its flushes have
-    /// replaced. Records that were not merged yet may have replaced as many others. Where merging
-    /// is expensive, only deleted ones count.
+    /// Estimates the garbage in a tree that was just opened, whose flush history is unknown. Each
+    /// unmerged record may have replaced another record. If merging is expensive, only tombstones
+    /// are counted.
     pub(super) fn at_open(tree: &AnyTree) -> Self {
         let (weight, records) = (Weight::of(tree), internals::records(tree));
         let above =
@@ -89,7 +90,7 @@ impl Waste {
         waste
     }
 
-    /// Updates the figures with what the tree has found out in a merge.
+    /// Updates the statistics with the unused values that the tree's merges have found.
     pub(super) fn look(&mut self, tree: &AnyTree) {
         (self.known, self.left_in_known) = (BTreeMap::new(), 0);
         for (file, gone) in internals::stale_files(tree) {
@@ -110,7 +111,8 @@ impl Waste {
         self.known() > self.stuck
     }
 
-    /// Updates the figures after a merge of all tables; `before` are the figures at its start.
+    /// Updates the statistics after a merge of all tables. `before` has the statistics from its
+    /// start.
     pub(super) fn merged(&mut self, tree: &AnyTree, before: &Self) {
         self.suspected = self.suspected.saturating_sub(before.suspected);
         self.look(tree);
@@ -118,7 +120,7 @@ impl Waste {
         self.stuck = stuck.map(|(_, bytes)| bytes).sum();
     }
 
-    /// The most that a merge of all tables writes before it frees anything.
+    /// Returns the maximum bytes that a merge of all tables writes before it frees any space.
     pub(super) fn merge_bytes(&self, tree: &AnyTree) -> u64 {
         Weight::of(tree).tables.saturating_add(self.left_in_known)
     }

@@ -20,7 +20,7 @@ use crate::engine::EngineError;
 
 /// The key of the meta record.
 pub(super) const META: [u8; 1] = [0];
-/// What every other key starts with.
+/// The first byte of every key except the meta record's.
 const RECORD: u8 = 1;
 /// The longest key that is stored as it is.
 pub(super) const HEAD_BYTES: usize = 60_000;
@@ -34,7 +34,7 @@ pub(super) fn is_long(key: &[u8]) -> bool {
     key.len() > HEAD_BYTES
 }
 
-/// The bytes of `key` that the tree has as they are.
+/// Returns the leading part of `key`, which the tree stores verbatim.
 fn head(key: &[u8]) -> &[u8] {
     key.get(..HEAD_BYTES).unwrap_or(key)
 }
@@ -139,7 +139,7 @@ fn split_long(mut stored: Bytes) -> Result<(Bytes, Bytes), EngineError> {
     Ok((rest, value))
 }
 
-/// Facts about the whole tree.
+/// The meta record, which describes the whole tree.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Meta {
     /// The index of the last entry whose batch is in the tree.

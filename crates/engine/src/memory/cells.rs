@@ -34,13 +34,13 @@ pub(super) struct Cells {
     bytes: Vec<u8>,
     len: u8,
     value_lens: [u8; LEAF_MAX],
-    /// Meaningless after `starts[len]`.
+    /// The offset of each cell in `bytes`. Entries after `starts[len]` are unused.
     starts: [u32; LEAF_MAX + 1],
 }
 
 #[expect(clippy::indexing_slicing, reason = "places are below `len`, and starts within `bytes`")]
 impl Cells {
-    /// No cells.
+    /// Creates an empty list of cells.
     pub(super) fn new() -> Self {
         Self { bytes: Vec::new(), len: 0, value_lens: [0; LEAF_MAX], starts: [0; LEAF_MAX + 1] }
     }
@@ -57,7 +57,7 @@ impl Cells {
         self.bytes.capacity()
     }
 
-    /// What all keys begin with.
+    /// Returns the prefix that all keys share.
     #[inline]
     pub(super) fn prefix(&self) -> &[u8] {
         &self.bytes[..self.start(0)]
@@ -90,7 +90,7 @@ impl Cells {
             })
     }
 
-    /// How many keys are below `key`: the place where it is, or belongs.
+    /// Returns the number of keys below `key`, which is its position or insertion point.
     pub(super) fn rank(&self, key: &[u8]) -> usize {
         let (prefix, suffix) = key.split_at(self.start(0).min(key.len()));
         if !is_same(prefix, self.prefix()) {
@@ -143,13 +143,13 @@ impl Cells {
         Region::of(&self.bytes[self.start(at)..self.start(at + 1)]).prefetch();
     }
 
-    /// What a removal of the cell at `at` moves.
+    /// Returns the memory that removing the cell at `at` would move.
     #[inline]
     pub(super) fn lines_after(&self, at: usize) -> Region {
         Region::of(&self.bytes[self.start(at + 1)..])
     }
 
-    /// What a search or an insertion may touch.
+    /// Returns the memory that a search or an insertion may touch.
     #[inline]
     pub(super) fn lines(&self) -> Region {
         Region::of(self.bytes.as_slice())
@@ -220,7 +220,7 @@ impl Cells {
         upper
     }
 
-    /// Takes over the cells of the right neighbour. There must be space for them.
+    /// Appends the cells of the right neighbour. There must be space for them.
     pub(super) fn append(&mut self, mut right: Self) {
         if self.len == 0 {
             *self = right;
@@ -232,14 +232,14 @@ impl Cells {
         }
     }
 
-    /// A copy with the same capacity, so that the figures of its tree stay right.
+    /// Returns a copy with the same capacity, so that the tree's memory statistics stay correct.
     pub(super) fn copy(&self) -> Self {
         let mut bytes = Vec::with_capacity(self.bytes.capacity());
         bytes.extend_from_slice(&self.bytes);
         Self { bytes, ..*self }
     }
 
-    /// Makes space for `bytes` in all.
+    /// Ensures a total capacity of at least `bytes`.
     #[inline]
     fn reserve(&mut self, bytes: usize) {
         if bytes > self.bytes.capacity() {
@@ -258,7 +258,7 @@ impl Cells {
         end - usize::from(self.value_lens[at] & !TOMBSTONE)..end
     }
 
-    /// The first eight bytes of the suffix at `at`, as [`head`] has them.
+    /// Returns the first eight bytes of the suffix at `at`, in the format of [`head`].
     #[inline]
     fn head(&self, at: usize) -> u64 {
         let start = self.start(at);
@@ -285,7 +285,7 @@ impl Cells {
                 }
             }
         }
-        // Loop over all places, not only those that move: with a fixed length, the loop compiles to
+        // Loop over all slots, not only those that move: with a fixed length, the loop compiles to
         // a few vector instructions.
         let (shift, first) = (offset(total).wrapping_sub(offset(old_total)), offset(at));
         for (start, nth) in self.starts[1..].iter_mut().zip(0..) {
@@ -349,7 +349,7 @@ impl Cells {
     }
 }
 
-/// Space for `bytes` and some more.
+/// Returns a capacity for `bytes` with some headroom.
 fn capacity_for(bytes: usize) -> usize {
     allocated((bytes + bytes / 16).next_multiple_of(GROWTH_BYTES))
 }
@@ -365,7 +365,7 @@ fn value_len(value: &[u8]) -> u8 {
     flag | u8::try_from(value.len()).expect("long values are stored apart")
 }
 
-/// How many bytes both begin with.
+/// Returns the length of the common prefix of `one` and `other`.
 fn common_len(one: &[u8], other: &[u8]) -> usize {
     one.iter().zip(other).take_while(|(one, other)| one == other).count()
 }
@@ -401,7 +401,8 @@ mod tests {
         (0..cells.len()).map(record).collect()
     }
 
-    /// Keys that share beginnings of many lengths, end in zeros, and are beginnings of each other.
+    /// Generates keys that share prefixes of many lengths, end in zeros, and are prefixes of each
+    /// other.
     fn key() -> impl Strategy<Value = Vec<u8>> {
         let end = prop::collection::vec(prop::sample::select(&[0_u8, 7, 255][..]), 0..3);
         (prop::sample::select(&[0, 3, 12, 12, 12, 40][..]), end)

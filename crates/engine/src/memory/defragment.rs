@@ -8,7 +8,7 @@ use super::node::{Books, Node, SharedNode, own};
 
 /// One step of a pass over the tree.
 pub(super) struct Step {
-    /// How many more bytes it may copy.
+    /// The number of bytes that this step may still copy.
     bytes_left: usize,
     /// The nodes that were copied. They are freed only at the end of the step, or each copy would
     /// be allocated in the hole that the previous original has left.
@@ -21,8 +21,8 @@ impl Step {
     }
 
     /// Moves the leaves below `node`, starting with the leaf of `from`. Returns the key at which
-    /// the next step begins, if leaves are left. No node may be shared, because the figures would
-    /// not count its copy.
+    /// the next step begins, if leaves are left. No node may be shared, because the memory
+    /// statistics would not count its copy.
     pub(super) fn run(
         &mut self,
         node: &mut SharedNode,

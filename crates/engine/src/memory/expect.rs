@@ -17,22 +17,22 @@ use super::path::{Path, Paths};
 use super::prefetch::{Queue, Region};
 use super::sizes::LEAF_MAX;
 
-/// Lookups under way at once: about as many as a core can have cache misses.
+/// The number of concurrent lookups, which is about as many as a core can have cache misses.
 const WIDTH: usize = 16;
 /// Long runs of cache lines are prefetched this many lookups before they are used.
 const LEAD: usize = 3;
 
-/// One lookup on its way.
+/// The state of one lookup in progress.
 #[derive(Debug)]
 struct Way<'a> {
     probe: Probe<'a>,
     node: &'a Node,
-    /// The node's parent, and its place there.
+    /// The node's parent, and the node's index in that parent.
     parent: Option<(&'a Inner, usize)>,
     /// Where the key belongs in the inner node.
     spot: Spot<'a>,
     path: Path,
-    /// The likely place of the record in its leaf.
+    /// The likely index of the record in its leaf.
     at: Option<usize>,
 }
 
@@ -78,8 +78,8 @@ pub(super) fn expect(root: &Node, keys: &[&[u8]], paths: &Paths, queue: &Queue) 
     (0..LEAD).for_each(|_| queue.step());
 }
 
-/// Prefetches what [`super::visit::nth`] will touch for each key to begin at and number of records
-/// to pass, and what removing the record that it finds will move.
+/// Prefetches the memory that [`super::visit::nth`] will touch for each pair of a start key and a
+/// number of records to skip, and the memory that removing the found record will move.
 pub(super) fn expect_nth(root: &Node, places: &[(&[u8], usize)], paths: &Paths, queue: &Queue) {
     for places in places.chunks(WIDTH) {
         at_leaves(root, places.iter().map(|(from, _)| *from), paths, |ways| {
@@ -94,7 +94,7 @@ pub(super) fn expect_nth(root: &Node, places: &[(&[u8], usize)], paths: &Paths, 
                 let Some(way) = ways.get_mut(nth) else { break };
                 let Some(first) = way.leaf() else { break };
                 let rank = *way.at.insert(first.cells().rank(from));
-                // At the edge of a leaf, only the separators prove that this is the place.
+                // At the edge of a leaf, only the separators prove that this is the right leaf.
                 if rank == 0 || rank == first.len() {
                     way.prefetch_bounds();
                 }
@@ -126,12 +126,12 @@ pub(super) fn expect_counted(root: &Node, mut path: Path, before: usize) {
     neighbours.take(leaves_for(before)).for_each(|leaf| leaf.prefetch());
 }
 
-/// How many leaves after the first one may have to be counted, to pass `records`.
+/// Returns how many leaves after the first may have to be counted to skip `records` records.
 fn leaves_for(records: usize) -> usize {
     records.div_ceil(LEAF_MAX * 5 / 8)
 }
 
-/// Takes up to [`WIDTH`] lookups down to their leaves, calls `finish`, and remembers their paths.
+/// Advances up to [`WIDTH`] lookups to their leaves, calls `finish`, and remembers their paths.
 #[inline]
 fn at_leaves<'a>(
     root: &'a Node,
@@ -165,7 +165,7 @@ fn at_leaves<'a>(
     }
 }
 
-/// Takes all lookups one level down. Each step reads what the one before has prefetched.
+/// Advances all lookups by one level. Each step reads what the previous step has prefetched.
 fn descend(ways: &mut [Way<'_>], level: u32) {
     if level > 0 {
         for way in &*ways {

@@ -8,7 +8,7 @@
 use super::key::head;
 use super::sizes::LEAF_MAX;
 
-/// Odd, with well mixed bits (the golden ratio).
+/// An odd multiplier with well-mixed bits, derived from the golden ratio.
 const MIX: u64 = 0x9e37_79b9_7f4a_7c15;
 const LOW_BITS: u64 = 0x0101_0101_0101_0101;
 const HIGH_BITS: u64 = 0x8080_8080_8080_8080;
@@ -28,12 +28,12 @@ pub(super) fn hash_of(key: &[u8]) -> u64 {
     mix(hash, head(key, key.len().saturating_sub(8)))
 }
 
-/// The fingerprints of a leaf, in the order of its keys. Slots behind the last key have old values.
+/// The fingerprints of a leaf, in key order. Slots after the last key hold stale values.
 #[derive(Clone, Debug)]
 pub(super) struct Fingerprints([u8; LEAF_MAX]);
 
 impl Fingerprints {
-    /// For an empty leaf.
+    /// Creates the fingerprints of an empty leaf.
     pub(super) fn new() -> Self {
         Self([0; LEAF_MAX])
     }
@@ -61,7 +61,7 @@ impl Fingerprints {
         self.0.get(at).copied().unwrap_or_default()
     }
 
-    /// A slot that has `print` and for which `is_it` holds.
+    /// Finds a slot whose fingerprint is `print` and for which `is_it` returns true.
     #[inline]
     pub(super) fn find(&self, print: u8, is_it: impl Fn(usize) -> bool) -> Option<usize> {
         let wanted = u64::from(print) * LOW_BITS;

@@ -19,12 +19,13 @@ use super::key::{INLINE_BYTES_MAX, Key, Probe, Words, compare_words, head, words
 use super::prefetch::Region;
 use super::sizes::INNER_MAX;
 
-/// Heads of a block: a cache line.
+/// The number of heads per block, which fill one cache line.
 const BLOCK: usize = 8;
-/// Blocks of a full node.
+/// The number of blocks in a full node.
 const BLOCKS: usize = INNER_MAX / BLOCK;
 
-/// How deep runs may be nested: for spaces, databases, and two common beginnings of users' keys.
+/// The nesting limit for runs: one level each for the record space, the database, and two common
+/// prefixes of user keys.
 const RUNS_NESTED: usize = 4;
 
 /// Resident bytes of the heads: the lines, and what is lost by aligning them.
@@ -42,14 +43,14 @@ const _: () = assert!(BLOCK == 8 && BLOCKS == 16, "`block_of` and `below` halve 
 pub(super) struct Heads {
     common: usize,
     len: usize,
-    /// The common bytes, for comparing them without looking at a separator.
+    /// The separators' common prefix, which can be compared without reading a separator.
     beginning: Beginning,
     lines: Box<Lines>,
     /// The longest run of equal heads, if it is long enough to help.
     run: Option<Box<Run>>,
 }
 
-/// Places behind the last head hold the greatest number.
+/// The heads, in blocks of one cache line. Slots after the last head hold the maximum value.
 #[derive(Clone, Debug)]
 #[repr(align(64))]
 struct Lines {
@@ -58,20 +59,21 @@ struct Lines {
     blocks: [[u64; BLOCK]; BLOCKS],
 }
 
-/// Heads for separators whose heads in the node are equal, and so decide nothing. These separators
-/// have more bytes in common than all separators of the node: those in the root are from several
-/// spaces and share nothing, but those of one space share most of their bytes.
+/// A second level of heads for separators whose heads in the node are equal. These separators share
+/// a longer prefix than the node's separators overall. For example, the root's separators come from
+/// several record spaces and share nothing, but the separators of one space share most of their
+/// bytes.
 #[derive(Clone, Debug)]
 struct Run {
     start: usize,
     end: usize,
-    /// The head that they share.
+    /// The head that all separators of the run share.
     head: u64,
     /// Heads of the separators from `start` to `end`.
     heads: Heads,
 }
 
-/// Where a key belongs, as far as the tops tell.
+/// A key's approximate position, as determined from the last head of each block.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Spot<'a> {
     /// The key's rank.
@@ -81,7 +83,7 @@ pub(super) enum Spot<'a> {
         heads: &'a Heads,
         /// The separators of `heads`.
         separators: &'a [Key],
-        /// How many separators come before those.
+        /// The number of the node's separators that precede `separators`.
         before: usize,
         block: usize,
         wanted: u64,
@@ -89,7 +91,7 @@ pub(super) enum Spot<'a> {
 }
 
 impl Heads {
-    /// No heads.
+    /// Creates an empty set of heads.
     pub(super) fn new() -> Self {
         Self {
             common: 0,
@@ -100,7 +102,7 @@ impl Heads {
         }
     }
 
-    /// Takes the heads of `separators`, which are in order.
+    /// Computes the heads of `separators`, which must be sorted.
     pub(super) fn set(&mut self, separators: &[Key]) {
         self.set_within(separators, 0);
     }
@@ -184,8 +186,8 @@ impl Heads {
         self.spot(separators, probe).rank(probe)
     }
 
-    /// Where `probe` belongs among `separators`, as far as the tops tell. `self` must hold the
-    /// heads of `separators`.
+    /// Returns the approximate position of `probe` among `separators`, using only the last head of
+    /// each block. `self` must hold the heads of `separators`.
     #[inline]
     pub(super) fn spot<'a>(&'a self, separators: &'a [Key], probe: &Probe<'_>) -> Spot<'a> {
         let (mut heads, mut separators, mut before) = (self, separators, 0);
@@ -223,7 +225,7 @@ impl Heads {
         self.lines.blocks.as_flattened().get(..self.len).unwrap_or_default()
     }
 
-    /// Prefetches the tops.
+    /// Prefetches `tops`, the last head of each block.
     #[inline]
     pub(super) fn prefetch(&self) {
         Region::of(&self.lines.tops).prefetch();
@@ -293,12 +295,12 @@ impl Spot<'_> {
     }
 }
 
-/// The beginning of some keys, as far as it fits into a padded key.
+/// The common prefix of some keys, truncated to the size of a padded key.
 #[derive(Clone, Copy, Debug, Default)]
 struct Beginning {
-    /// As in a [`Probe`].
+    /// The prefix in the word format of a [`Probe`].
     words: Words,
-    /// Has all bits set where the beginning has bytes.
+    /// A mask with all bits set for the bytes that the prefix covers.
     mask: Words,
 }
 
@@ -319,8 +321,8 @@ impl Beginning {
     }
 }
 
-/// How many bytes all of `separators` begin with. The bytes that the first and the last share are
-/// shared by all between them.
+/// Returns the length of the common prefix of `separators`. They are sorted, so comparing the first
+/// and the last suffices.
 fn common_bytes(separators: &[Key]) -> usize {
     let (Some(first), Some(last)) = (separators.first(), separators.last()) else { return 0 };
     first.as_slice().iter().zip(last.as_slice()).take_while(|(a, b)| a == b).count()

@@ -10,8 +10,8 @@ use super::sizes::{ALLOCATION_BYTES, INNER_MAX};
 
 /// A deletion that leaves fewer children than this merges or refills the node.
 const INNER_MIN: usize = INNER_MAX / 4;
-/// Two inner nodes are merged if their children fill at most this many places; otherwise they share
-/// them evenly.
+/// Two inner nodes are merged if they have at most this many children together. Otherwise the
+/// children are redistributed evenly.
 const INNER_MERGED_MAX: usize = INNER_MAX * 3 / 4;
 /// Resident bytes of an inner node, without what its separators allocate.
 pub(super) const INNER_BYTES: u64 = (size_of::<Node>()
@@ -24,7 +24,7 @@ pub(super) const INNER_BYTES: u64 = (size_of::<Node>()
 const _: () = assert!(INNER_MIN >= 2, "a child that must be rebalanced needs a neighbour");
 const _: () = assert!(2 * INNER_MIN <= INNER_MERGED_MAX && INNER_MERGED_MAX < INNER_MAX);
 
-/// Children in key order.
+/// An inner node, which holds its children in key order.
 ///
 /// Invariant: `children` has one more element than `separators`. All keys below child `n` are at or
 /// above separator `n - 1` and below separator `n`. All children are equally deep.
@@ -32,16 +32,17 @@ const _: () = assert!(2 * INNER_MIN <= INNER_MERGED_MAX && INNER_MERGED_MAX < IN
 pub(super) struct Inner {
     separators: Vec<Key>,
     children: Vec<SharedNode>,
-    /// Compared first: see [`Heads`].
+    /// The separators' heads, which a search compares first. See [`Heads`].
     heads: Heads,
 }
 
-/// The upper part of a node that was split. Its parent must take it in.
+/// The upper part of a node that was split, which must be inserted into the parent.
 #[derive(Debug)]
 pub(super) struct Split {
     pub(super) separator: Key,
     pub(super) right: SharedNode,
-    /// True when keys arrive in order: then a full node stays behind instead of two halves.
+    /// True if keys are arriving in ascending order, so a split leaves a full node instead of two
+    /// halves.
     pub(super) ascending: bool,
 }
 
@@ -81,8 +82,8 @@ impl Inner {
         self.heads.prefetch();
     }
 
-    /// Roughly where `probe` belongs. Prefetches the heads that give the exact place, and the
-    /// pointers to the children there.
+    /// Returns the approximate position of `probe`. Prefetches the heads that determine the exact
+    /// position, and the corresponding child pointers.
     #[inline]
     pub(super) fn spot(&self, probe: &Probe<'_>) -> Spot<'_> {
         let spot = self.heads.spot(&self.separators, probe);
@@ -92,7 +93,7 @@ impl Inner {
         spot
     }
 
-    /// The place of the child that `probe` belongs to.
+    /// Returns the index of the child to which `probe` belongs.
     pub(super) fn child_at(&self, probe: &Probe<'_>) -> usize {
         self.heads.rank(&self.separators, probe)
     }
@@ -124,7 +125,7 @@ impl Inner {
         self.children.get_mut(at).expect("one child more than separators")
     }
 
-    /// The children from place `from` on.
+    /// Returns the children from index `from` on.
     pub(super) fn children(&self, from: usize) -> impl Iterator<Item = &SharedNode> {
         self.children.iter().skip(from)
     }
@@ -149,9 +150,9 @@ impl Inner {
             return None;
         }
         let ascending = split.ascending;
-        // Where to split: if keys ascend at the end of the node, a full node stays behind. If they
-        // ascend elsewhere, the children above them move out of their way. Both nodes keep at least
-        // two children.
+        // Choose the split point. If keys ascend at the end of the node, the left node stays full.
+        // If they ascend elsewhere, the children above them move to the right node. Both nodes keep
+        // at least two children.
         let cut = match (ascending, at + 1 == self.len()) {
             (true, true) => at,
             (true, false) => (at + 1).clamp(INNER_MIN, INNER_MAX - 2),

@@ -66,7 +66,7 @@ impl Key {
     }
 }
 
-/// A padded key as numbers that compare like it.
+/// A zero-padded key as integers with the same sort order.
 pub(super) type Words = [u64; 4];
 
 /// Compares word by word. The loop is written out, because whether `zip` is inlined depends on how
@@ -84,11 +84,11 @@ pub(super) fn compare_words(one: Words, other: Words) -> Ordering {
     }
 }
 
-/// A key to look for, prepared once per operation for the comparisons on the way down.
+/// A search key, prepared once per operation for the comparisons during the descent.
 #[derive(Debug, Default)]
 pub(super) struct Probe<'a> {
     bytes: &'a [u8],
-    /// Its first bytes, eight to a number.
+    /// The key's first bytes, packed eight to an integer.
     eights: [u64; 4],
     /// The first bytes again, as numbers that compare like a padded key.
     words: Words,
@@ -120,8 +120,8 @@ impl<'a> Probe<'a> {
         &self.words
     }
 
-    /// Eight bytes of the key from `at` on, as a number that sorts as they do; behind its end there
-    /// are zeros.
+    /// Returns eight bytes of the key from `at` on, padded with zeros, as an integer with the same
+    /// sort order.
     #[inline]
     pub(super) fn head(&self, at: usize) -> u64 {
         // Shift the result out of `eights`. A load of eight bytes that span two recent stores would
@@ -147,10 +147,10 @@ impl<'a> Probe<'a> {
 
     /// Compares the probe with `key` in byte order.
     ///
-    /// Padding with zeros keeps the order. Where one key ends and the other goes on, the zero meets
-    /// a byte that is not smaller. If everything is equal, the lengths decide ("a" < "a\0"). This
-    /// also holds for a probe longer than the padding, since only inline keys are compared that
-    /// way.
+    /// Padding with zeros preserves the order. Where one key ends and the other continues, the zero
+    /// is compared with a byte that is not smaller. If everything is equal, the lengths decide
+    /// (`"a" < "a\0"`). This also holds for a probe longer than the padding, since only inline keys
+    /// are compared that way.
     #[inline]
     pub(super) fn compare(&self, key: &Key) -> Ordering {
         match key {

@@ -14,13 +14,13 @@ use crate::engine::Found;
 /// A deletion that leaves fewer records than this merges or refills the leaf. Well below half, so
 /// that alternating deletes and puts do not merge and split all the time.
 const LEAF_MIN: usize = LEAF_MAX / 4;
-/// Two leaves are merged if they have at most this many records together; otherwise they share them
-/// evenly.
+/// Two leaves are merged if they have at most this many records together. Otherwise the records are
+/// redistributed evenly.
 const LEAF_MERGED_MAX: usize = LEAF_MAX * 3 / 4;
-/// A leaf whose cells take more bytes than this is split even if it has places left, because each
-/// insertion moves cells. Members of sets are keys here, and may have megabytes.
+/// A leaf whose cells exceed this size is split even if it has free slots, because each insertion
+/// moves cells. Set members are stored as keys, and can be megabytes long.
 const CELLS_BYTES_MAX: usize = 32 * 1024;
-/// After this many insertions, each right behind the one before, keys are taken to arrive in order.
+/// After this many consecutive insertions in ascending order, keys are assumed to arrive sorted.
 const RUN_MIN: u8 = 8;
 /// Resident bytes of a leaf, without its cells and values.
 pub(super) const LEAF_BYTES: u64 =
@@ -37,7 +37,7 @@ pub(super) struct Leaf {
     values: Values,
     /// Where the next insertion goes if keys arrive in ascending order.
     run_at: u8,
-    /// How many insertions in a row went there.
+    /// The number of consecutive insertions at `run_at`.
     run: u8,
     /// How many insertions in a row were in descending order, each right before the previous one.
     descent: u8,
@@ -82,19 +82,20 @@ impl Leaf {
         &self.cells
     }
 
-    /// The place of `probe`.
+    /// Returns the index of the record that matches `probe`.
     #[inline]
     pub(super) fn find(&self, probe: &Probe<'_>) -> Option<usize> {
         self.prints.find(probe.fingerprint(), |at| self.cells.is_at(at, probe.as_slice()))
     }
 
-    /// The likely place of `probe`: the first record with the same fingerprint. Looks at no key.
+    /// Returns the likely index of `probe`, which is the first record with the same fingerprint,
+    /// without reading any key.
     #[inline]
     pub(super) fn guess(&self, probe: &Probe<'_>) -> Option<usize> {
         self.prints.find(probe.fingerprint(), |at| at < self.len())
     }
 
-    /// Prefetches the cell of the record at `at`, and the place of its value.
+    /// Prefetches the cell of the record at `at`, and the slot that points to its value.
     #[inline]
     pub(super) fn prefetch(&self, at: usize) {
         self.cells.prefetch(at);
@@ -130,7 +131,7 @@ impl Leaf {
         self.values.get(at)
     }
 
-    /// Replaces the value at `at`: in place, if the old one is as long and nobody else holds it.
+    /// Replaces the value at `at`, in place if the old value has the same length and is not shared.
     #[inline]
     pub(super) fn replace(&mut self, at: usize, value: NewValue<'_>, books: &mut Books) {
         if let NewValue::Copied(bytes) = value {
@@ -186,10 +187,10 @@ impl Leaf {
         }
         let descending = self.descent >= RUN_MIN && self.len() == LEAF_MAX;
         let ascending = self.is_ascending() && self.len() == LEAF_MAX;
-        // Where to split: if keys ascend at the end of the leaf, a full leaf stays behind. If they
-        // ascend elsewhere, the records above them move out of their way. Keys that descend move
-        // away from the records below them, and then leave full leaves behind. Otherwise both
-        // leaves get a half.
+        // Choose the split point. If keys ascend at the end of the leaf, the left leaf stays full.
+        // If they ascend elsewhere, the records above them move to the right leaf. Descending keys
+        // are separated from the records below them, and then leave full leaves behind. Otherwise
+        // each leaf gets half.
         let cut = match (ascending, descending) {
             (true, _) => at.max(LEAF_MIN),
             (_, true) => at,
@@ -226,7 +227,7 @@ impl Leaf {
         *self = Self::new();
     }
 
-    /// Subtracts the record at `at` from the tree's figures. `apart` is its value, if that is
+    /// Subtracts the record at `at` from the tree's statistics. `apart` is its value, if that is
     /// stored outside of the cell.
     #[inline]
     fn write_off(&self, at: usize, apart: Option<Value>, books: &mut Books) {
@@ -268,7 +269,7 @@ impl Leaf {
         Self { prints, cells, values, ..*self }
     }
 
-    /// A copy that shares as little as it can, and the bytes that were copied for it.
+    /// Returns a copy in new allocations, as far as possible, and the number of bytes copied.
     pub(super) fn moved(&self) -> (Self, usize) {
         let (prints, cells) = (self.prints.clone(), self.cells.copy());
         let (values, bytes) = self.values.moved();

@@ -6,30 +6,31 @@ use super::leaf::LEAF_BYTES;
 use super::sizes::ALLOCATION_BYTES;
 use super::value::Value;
 
-/// Resident bytes of a key, besides its place in the node.
+/// Returns the resident bytes of a key, excluding its slot in the node.
 pub(super) fn key_bytes(key: &Key) -> u64 {
     key.heap_len().map_or(0, |len| len as u64 + ALLOCATION_BYTES)
 }
 
-/// Counts of one tree.
+/// The statistics of one tree.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Ledger {
     /// Records in the tree.
     pub(super) records: u64,
     /// Lengths of all keys and values.
     pub(super) payload_bytes: u64,
-    /// Leaves.
+    /// The number of leaves.
     pub(super) leaves: u64,
-    /// Inner nodes.
+    /// The number of inner nodes.
     pub(super) inners: u64,
     /// The cells of leaves, and [`key_bytes`] of separators.
     pub(super) key_bytes: u64,
-    /// As [`Value::resident_bytes`].
+    /// The sum of [`Value::resident_bytes`] over all separately allocated values.
     pub(super) value_bytes: u64,
 }
 
 impl Ledger {
-    /// Counts new content of a leaf: `bytes` of a key and a short value, and a value `apart`.
+    /// Counts new content of a leaf. `bytes` is the size of the key and any inline value, and
+    /// `apart` is a separately allocated value.
     #[inline]
     pub(super) fn added(&mut self, bytes: usize, apart: Option<&Value>) {
         self.payload_bytes += (bytes + apart.map_or(0, Value::len)) as u64;

@@ -16,9 +16,9 @@ pub(super) type SharedNode = triomphe::Arc<Node>;
 /// A node of the tree.
 #[derive(Debug)]
 pub(super) enum Node {
-    /// Holds records.
+    /// A leaf, which holds records.
     Leaf(Leaf),
-    /// Holds nodes.
+    /// An inner node, which holds child nodes.
     Inner(Inner),
 }
 
@@ -54,8 +54,8 @@ impl Node {
     }
 }
 
-/// Makes `node` the live tree's own, so that it may be changed in place. If a view or the reclaim
-/// queue holds it too, it is replaced by a copy first.
+/// Returns `node` for modification in place. If a view or the reclaim queue shares the node, it is
+/// replaced by a copy first.
 #[inline]
 pub(super) fn own<'a>(node: &'a mut SharedNode, books: &mut Books) -> &'a mut Node {
     // If a view is dropped right after this check, the copy is needless but harmless. A unique node
@@ -72,10 +72,10 @@ fn replace_by_copy(node: &mut SharedNode, books: &mut Books) {
     books.displaced(std::mem::replace(node, copy));
 }
 
-/// Figures that each change of the tree updates.
+/// The accounting that each change of the tree updates.
 #[derive(Debug)]
 pub(super) struct Books {
-    /// What the live tree holds.
+    /// The statistics of the live tree.
     pub(super) live: Ledger,
     /// Nodes and values that the live tree has dropped.
     pub(super) reclaim: Reclaim,
@@ -105,7 +105,7 @@ impl Books {
         self.live.key_bytes -= key_bytes(separator);
     }
 
-    /// Counts a node whose content has gone over to its neighbour.
+    /// Counts the removal of a node that was merged into its neighbour.
     pub(super) fn emptied(&mut self, node: &Node) {
         match node {
             Node::Leaf(_) => self.live.leaves -= 1,

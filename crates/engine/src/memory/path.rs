@@ -15,7 +15,7 @@ use super::fingerprint::hash_of;
 
 /// Levels of inner nodes that a path can hold: more than any memory can fill.
 const LEVELS_MAX: u32 = 7;
-/// How many paths are remembered. Keys that are expected together rarely share a place.
+/// The number of cached paths. It is large enough that keys prefetched together rarely collide.
 const PATHS: usize = 1024;
 /// How many paths are remembered while a tree has few records. The table starts small because each
 /// trial creates such a tree.
@@ -24,19 +24,19 @@ const FEW_RECORDS: u64 = 64;
 /// Keys that agree in this many bytes are of one run: records of one kind in one collection.
 const RUN_BYTES: usize = 10;
 
-/// The places of the children from the root on, and then that of the record in its leaf: a byte
-/// each, the first one lowest.
+/// The child index at each level from the root down, followed by the record's index in its leaf.
+/// Each index takes one byte, starting with the lowest.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Path(u64);
 
 impl Path {
-    /// Notes the place `at` in the node at `level`; the root is at level 0.
+    /// Sets the index at `level` to `at`. The root is at level 0.
     #[inline]
     pub(super) fn set(&mut self, level: u32, at: usize) {
         self.0 |= (at as u64) << (8 * level.min(LEVELS_MAX));
     }
 
-    /// The same path to the leaf at `level`, and to the place `at` in it.
+    /// Returns this path down to the leaf at `level`, ending at the record index `at`.
     #[inline]
     pub(super) fn ending(self, level: u32, at: usize) -> Self {
         let mut path = Self(self.0 & !(u64::MAX << (8 * level.min(LEVELS_MAX))));
@@ -44,13 +44,13 @@ impl Path {
         path
     }
 
-    /// This path with one more level in front: the place `at` in the parent node.
+    /// Returns this path with one more level in front: the index `at` in the parent node.
     #[inline]
     pub(super) fn below(self, at: usize) -> Self {
         Self(self.0 << 8 | at as u64)
     }
 
-    /// Takes the next place.
+    /// Removes and returns the next index.
     #[inline]
     pub(super) fn next_place(&mut self) -> usize {
         let [at, ..] = self.0.to_le_bytes();
@@ -67,17 +67,17 @@ pub(super) fn finger_hash(key: &[u8]) -> u64 {
     key.first_chunk::<RUN_BYTES>().map_or(0, |run| hash_of(run))
 }
 
-/// The paths to keys that were expected or used lately, each at the place that its hash gives. A
-/// free place has the hash 0. So a key with that hash gets a wrong path, which its user notices.
+/// A hash table of the paths to recently prefetched or used keys. A free slot has the hash 0, so a
+/// key with that hash gets a wrong path, which the caller detects.
 #[derive(Debug)]
 pub(super) struct Paths {
     by_key: Box<[Cell<(u64, Path)>]>,
-    /// The path to the leaf that was located last, for any keys that come in order.
+    /// The path to the most recently located leaf, which helps with keys that arrive in order.
     pub(super) last: Cell<Path>,
 }
 
 impl Paths {
-    /// No paths, and places for a few.
+    /// Creates a small, empty table.
     pub(super) fn new() -> Self {
         Self::with_places(FIRST_PATHS)
     }

@@ -13,7 +13,7 @@ const LINE_BYTES: usize = 64;
 /// The most bytes that are prefetched for one item. Beyond this, the processor detects the
 /// sequential read by itself.
 const BYTES_MAX: usize = 1024;
-/// Enough for two lookups for each of the commands that are expected together.
+/// The queue's capacity, which allows two lookups for each command that is prefetched together.
 const QUEUED_MAX: usize = 64;
 
 /// A range of memory to prefetch. It is harmless if the memory has been freed since, because a
@@ -53,7 +53,7 @@ impl Region {
     }
 }
 
-/// Lines that will be needed soon, in the order of their use. If it is full, the oldest go.
+/// A queue of memory regions to prefetch, in order of use. A full queue drops its oldest entry.
 #[derive(Debug)]
 pub(super) struct Queue {
     ring: Box<[Cell<Region>; QUEUED_MAX]>,

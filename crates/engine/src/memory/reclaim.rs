@@ -36,8 +36,8 @@ pub struct Reclaim(Arc<Shared>);
 
 #[derive(Debug, Default)]
 struct Shared {
-    /// Nodes without an owner; the one being freed is the last. The list is short: one node per
-    /// dropped root, and one per level of the tree.
+    /// The nodes without an owner, of which the last is being freed. The list is short: one node
+    /// per dropped root, and one per level of the tree.
     ownerless: Mutex<Vec<Node>>,
     /// Nodes outside of any live tree that a view or the queue holds, and their bytes.
     nodes: AtomicU64,
@@ -54,18 +54,19 @@ impl Reclaim {
         Self::default()
     }
 
-    /// True when nobody else can add to the queue any more.
+    /// Returns true if this is the only handle, so that nothing more can be added to the queue.
     pub(crate) fn is_alone(&self) -> bool {
         Arc::strong_count(&self.0) == 1
     }
 
-    /// Frees everything, on a thread that may take its time.
+    /// Frees everything in the queue. Call this only on a thread that may block.
     pub(crate) fn finish(self) {
-        // In small steps nevertheless, because other threads share the allocator.
+        // Still work in small steps, because other threads share the allocator.
         while self.work(STEPS) {}
     }
 
-    /// Gives up one owner of `node`. O(1): if it was the last, the node is put into the queue.
+    /// Releases one reference to `node` in O(1). If it was the last, the node is queued for
+    /// freeing.
     pub(super) fn release(&self, node: SharedNode) {
         if let Some(node) = last_owner(node) {
             self.ownerless().push(node);
@@ -166,7 +167,7 @@ impl Reclaim {
     }
 }
 
-/// Gives up one owner; returns the node if it was the last.
+/// Releases one reference, and returns the node if that reference was the last.
 fn last_owner(node: SharedNode) -> Option<Node> {
     SharedNode::into_unique(node).map(UniqueArc::into_inner)
 }

@@ -1,19 +1,19 @@
 //! Defines the node size constants that several parts of the B+tree share.
 
-/// Records of a full leaf. Copying a leaf that a view holds touches the reference count of every
-/// value, which costs a cache miss each. Larger leaves would make writes beside a view slower, and
-/// nothing else faster.
+/// The maximum number of records in a leaf. Copying a leaf that a view holds touches the reference
+/// count of every value, at one cache miss each. Larger leaves would slow down writes while a view
+/// is open, and speed up nothing.
 pub(super) const LEAF_MAX: usize = 32;
 /// Values up to this length are stored beside their keys, which saves an allocation and a cache
 /// miss. Longer ones would make insertions and copies of a leaf slow.
 pub(super) const CELL_VALUE_BYTES_MAX: usize = 96;
-/// Children of a full inner node.
+/// The maximum number of children of an inner node.
 pub(super) const INNER_MAX: usize = 128;
 /// What the allocator adds to a small allocation on average.
 pub(super) const ALLOCATION_BYTES: u64 = 16;
 
-/// What an allocation of `bytes` takes with the binary's allocator. It has four sizes between one
-/// power of two and the next, and gives whole pages to anything large.
+/// Returns the memory that the binary's allocator uses for an allocation of `bytes`. It has four
+/// size classes per power of two, and rounds large allocations to whole pages.
 #[inline]
 pub(super) fn allocated(bytes: usize) -> usize {
     let step = (bytes.next_power_of_two() / 8).clamp(16, 4096);

@@ -34,7 +34,7 @@ fn the_suite_for_reopening_refuses_half_a_batch() {
     });
 }
 
-/// Walks the tree, checks its shape and returns what the figures should be.
+/// Walks the tree, checks its shape, and returns the statistics that the walk has found.
 fn audit(tree: &Tree) -> Ledger {
     let mut found = Ledger::default();
     audit_below(tree.root(), None, None, &mut found);

@@ -43,7 +43,7 @@ impl Tree {
         &self.root
     }
 
-    /// What the tree holds.
+    /// Returns the statistics of the live tree.
     pub(super) fn live(&self) -> &Ledger {
         &self.books.live
     }
@@ -53,12 +53,12 @@ impl Tree {
         &self.books.reclaim
     }
 
-    /// Prepares the lookups of `keys`.
+    /// Prefetches the memory for lookups of `keys`.
     pub(super) fn expect(&self, keys: &[&[u8]]) {
         super::expect::expect(&self.root, keys, &self.paths, &self.prefetches);
     }
 
-    /// Prepares calls of [`Tree::nth`].
+    /// Prefetches the memory for calls of [`Tree::nth`].
     pub(super) fn expect_nth(&self, places: &[(&[u8], usize)]) {
         super::expect::expect_nth(&self.root, places, &self.paths, &self.prefetches);
     }
@@ -182,8 +182,8 @@ impl Tree {
         }
     }
 
-    /// The value of `key` for changing it; the caller must put it back. A large one is taken out
-    /// of the tree without a copy, unless somebody else holds it.
+    /// Takes the value of `key` for modification, after which the caller must put it back. A large
+    /// value is moved out of the tree without a copy, unless it is shared.
     pub(super) fn take(&mut self, key: &[u8]) -> BytesMut {
         let Located { path, at: Some(at), .. } = self.locate(&Probe::new(key), None) else {
             return BytesMut::new();
@@ -208,7 +208,7 @@ impl Tree {
         if guess.is_some_and(|path| self.remove_at(path, key)) {
             return;
         }
-        // Looks first, so that nodes which a view holds are not copied for nothing.
+        // Look the key up first, to avoid needlessly copying nodes that a view shares.
         let located = self.locate(&Probe::hashed(key, hash), guess);
         let Located { path, at: Some(_), .. } = located else { return };
         if !self.remove_at(path, key) {
@@ -216,9 +216,8 @@ impl Tree {
         }
     }
 
-    /// Removes those of `keys` that are there. Neighbours in a leaf are removed in one step, so
-    /// that the leaf is not refilled from the next leaf, whose records are about to be removed as
-    /// well.
+    /// Removes all `keys` that exist. Neighbours in a leaf are removed in one step, so that the
+    /// leaf is not refilled from the next leaf, whose records are about to be removed as well.
     pub(super) fn remove_all(&mut self, mut keys: &[&[u8]]) {
         while let [first, others @ ..] = keys {
             let Located { leaf, at, path } = self.locate(&Probe::new(first), None);
@@ -299,15 +298,15 @@ pub(super) fn count(
 /// The leaf to which a key belongs.
 struct Reached<'a> {
     leaf: &'a Leaf,
-    /// Meaningless from `level` on.
+    /// The path to the leaf. Its entries from `level` on are unused.
     path: Path,
     level: u32,
 }
 
-/// The leaf to which a key belongs, and the key's place in it.
+/// The leaf to which a key belongs, and the key's index in that leaf.
 struct Located<'a> {
     leaf: &'a Leaf,
-    /// `None` if the key is not there.
+    /// The key's index, or `None` if the key does not exist.
     at: Option<usize>,
     path: Path,
 }
@@ -349,7 +348,7 @@ fn covering<'a>(root: &'a Node, path: Path, probe: &Probe<'_>) -> Option<Reached
     }
 }
 
-/// The leaf and the place at the end of `path`, if there is such a leaf.
+/// Returns the leaf and the record index at the end of `path`, if that leaf exists.
 #[inline]
 fn end_of(root: &Node, mut path: Path) -> Option<(&Leaf, usize)> {
     let mut node = root;
@@ -362,7 +361,7 @@ fn end_of(root: &Node, mut path: Path) -> Option<(&Leaf, usize)> {
     }
 }
 
-/// The leaf and the place at the end of `path`, if `key` is in that place.
+/// Returns the leaf and the record index at the end of `path`, if `key` is stored there.
 #[inline]
 fn follow<'a>(root: &'a Node, path: Path, key: &[u8]) -> Option<(&'a Leaf, usize)> {
     end_of(root, path).filter(|(leaf, at)| leaf.cells().is_at(*at, key))

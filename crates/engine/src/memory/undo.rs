@@ -9,13 +9,13 @@ use super::value::NewValue;
 use crate::engine::Found;
 use crate::patch::Patch;
 
-/// More memory than this is not kept for the next savepoint.
+/// The maximum buffer capacity that is retained for the next savepoint.
 const KEPT_BYTES_MAX: usize = 1024 * 1024;
 
 #[derive(Debug, Default)]
 pub(super) struct UndoLog {
     is_on: bool,
-    /// For each step its key, and then the bytes that it has replaced.
+    /// The key of each step, followed by the bytes that the step has replaced.
     bytes: Vec<u8>,
     steps: Vec<Step>,
 }
@@ -50,7 +50,7 @@ impl UndoLog {
         self.is_on = true;
     }
 
-    /// Keeps the changes.
+    /// Ends the savepoint, and keeps the changes.
     pub(super) fn end(&mut self) {
         if std::mem::take(&mut self.is_on) {
             self.bytes.clear();
@@ -60,7 +60,7 @@ impl UndoLog {
         }
     }
 
-    /// `key` is about to be put or removed.
+    /// Saves the record of `key` before it is put or removed.
     #[inline]
     pub(super) fn note(&mut self, tree: &Tree, key: &[u8]) {
         if self.is_on {
@@ -107,7 +107,7 @@ impl UndoLog {
         self.bytes.extend_from_slice(replaced);
     }
 
-    /// Puts everything back, and tells `restored` the keys.
+    /// Restores all saved records, and calls `restored` with each key.
     pub(super) fn undo(&mut self, tree: &mut Tree, mut restored: impl FnMut(&[u8])) {
         while let Some(Step { start, key_bytes, before }) = self.steps.pop() {
             let (key, bytes) = self.bytes.split_at(start).1.split_at(key_bytes);

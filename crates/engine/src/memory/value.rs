@@ -8,17 +8,18 @@ use super::prefetch::Region;
 use super::sizes::{ALLOCATION_BYTES, CELL_VALUE_BYTES_MAX, allocated};
 use crate::engine::Found;
 
-/// Longer values are kept as they were given. Copying up to this many bytes costs less than sharing
-/// them through `Bytes`. Sharing takes one more allocation, which is in a cache line of its own and
-/// must be read before every change.
+/// The size limit for copied values. Longer values keep the caller's buffer. Up to this size,
+/// copying costs less than sharing through `Bytes`, which takes one more allocation that is in a
+/// separate cache line and must be read before every change.
 pub(super) const SMALL_BYTES_MAX: usize = 1280;
 
-/// Longer values have pages of their own, so moving them would free none.
+/// The size limit for defragmenting a value. Longer values have their own pages, so moving them
+/// would free none.
 pub(super) const MOVED_BYTES_MAX: usize = 16 * 1024;
 
-/// Bytes of a value's place in a leaf.
+/// The size of a value's slot in a leaf.
 const PLACE_BYTES: u64 = size_of::<Value>() as u64;
-/// Bytes of the count in front of a small value.
+/// The size of the reference count in front of a small value.
 const COUNT_BYTES: usize = size_of::<usize>();
 /// Bytes that a large value takes besides its own: the box, and what `bytes` allocates once it is
 /// shared.
@@ -39,14 +40,15 @@ pub(super) enum Value {
 /// A value that is put into the tree.
 #[derive(Debug)]
 pub(super) enum NewValue<'a> {
-    /// The tree copies it.
+    /// A value that the tree copies.
     Copied(&'a [u8]),
-    /// The tree keeps it at its address.
+    /// A value whose buffer the tree keeps without copying.
     Given(Bytes),
 }
 
 impl<'a> NewValue<'a> {
-    /// What goes into the cell, and what is kept apart: one of them is empty.
+    /// Returns the bytes to store inline in the cell, and the value to store separately. One of the
+    /// two is empty.
     #[inline]
     pub(super) fn into_parts(self) -> (&'a [u8], Option<Value>) {
         match self {
@@ -58,7 +60,7 @@ impl<'a> NewValue<'a> {
 }
 
 impl Value {
-    /// Keeps `value` at its address.
+    /// Wraps `value` without copying it.
     pub(super) fn as_given(value: Bytes) -> Self {
         Self::Large(Box::new(value))
     }
@@ -71,7 +73,7 @@ impl Value {
         }
     }
 
-    /// The same value in new allocations.
+    /// Returns a copy of the value in new allocations.
     pub(super) fn moved(&self) -> Self {
         match self {
             Self::Small(bytes) => Self::copy_of(bytes),
@@ -100,7 +102,7 @@ impl Value {
         }
     }
 
-    /// Its length in bytes.
+    /// Returns the value's length in bytes.
     #[inline]
     pub(super) fn len(&self) -> usize {
         match self {
@@ -117,7 +119,7 @@ impl Value {
         }
     }
 
-    /// True when nobody else holds it.
+    /// Returns true if the value is not shared.
     pub(super) fn is_unique(&self) -> bool {
         match self {
             Self::Small(bytes) => bytes.is_unique(),
@@ -125,8 +127,8 @@ impl Value {
         }
     }
 
-    /// Overwrites this value in place with `value`. Works only if the lengths are equal and nobody
-    /// else holds it.
+    /// Overwrites this value in place with `value`. Returns false unless the value is small, not
+    /// shared, and of the same length.
     pub(super) fn overwrite(&mut self, value: &[u8]) -> bool {
         let Self::Small(bytes) = self else { return false };
         if bytes.len() != value.len() {
@@ -137,8 +139,8 @@ impl Value {
         true
     }
 
-    /// A large value, for changing it in place. If somebody else holds it, the value is returned
-    /// unchanged.
+    /// Converts a large, unshared value to a mutable buffer. Returns any other value unchanged as
+    /// the error.
     pub(super) fn into_sole(self) -> Result<BytesMut, Self> {
         match self {
             Self::Large(bytes) => bytes.try_into_mut().map_err(Self::as_given),
@@ -146,7 +148,7 @@ impl Value {
         }
     }
 
-    /// Resident bytes, including its place in a leaf.
+    /// Returns the value's resident bytes, including its slot in a leaf.
     ///
     /// The spare capacity of a growing value is left out: most of that was never touched. A large
     /// value that is a slice of a bigger buffer keeps all of that buffer in memory, which this

@@ -10,41 +10,42 @@ const GROWTH: usize = 8;
 
 const _: () = assert!(LEAF_MAX < u64::BITS as usize, "a bit for each record");
 
-/// Invariant: `array` has a value for each bit of `places`, in their order.
+/// The separately allocated values of one leaf. Invariant: `array` has one value for each set bit
+/// of `places`, in the same order.
 #[derive(Debug, Default)]
 pub(super) struct Values {
     array: Vec<Value>,
-    /// Bit `n` is set if record `n` has its value here.
+    /// Bit `n` is set if the value of record `n` is in `array`.
     places: u64,
 }
 
 impl Values {
-    /// The value of record `at`, if it is here.
+    /// Returns the value of record `at`, unless that value is stored inline.
     #[inline]
     pub(super) fn get(&self, at: usize) -> Option<&Value> {
         self.has(at).then(|| self.array.get(self.before(at)))?
     }
 
-    /// The same, for changing it.
+    /// The mutable form of `get`.
     #[inline]
     pub(super) fn get_mut(&mut self, at: usize) -> Option<&mut Value> {
         let nth = self.has(at).then(|| self.before(at))?;
         self.array.get_mut(nth)
     }
 
-    /// Notes a new record at `at`, without a value here.
+    /// Registers a new record at `at`, which has no separate value yet.
     pub(super) fn insert(&mut self, at: usize) {
         self.places = self.below(at) | (self.places >> at << (at + 1));
     }
 
-    /// Notes that record `at` is gone, and returns its value if that was here.
+    /// Unregisters record `at`, and returns its separate value if it has one.
     pub(super) fn remove(&mut self, at: usize) -> Option<Value> {
         let value = self.take(at);
         self.places = self.below(at) | (self.places >> (at + 1) << at);
         value
     }
 
-    /// Keeps `value` for record `at`, and returns the one that was here.
+    /// Stores `value` for record `at`, and returns the previous separate value.
     pub(super) fn set(&mut self, at: usize, value: Value) -> Option<Value> {
         if let Some(old) = self.get_mut(at) {
             return Some(std::mem::replace(old, value));
@@ -57,7 +58,7 @@ impl Values {
         None
     }
 
-    /// Removes and returns the value of record `at`, if it is here. The record stays.
+    /// Removes and returns the separate value of record `at`, if it has one. The record stays.
     #[inline]
     pub(super) fn take(&mut self, at: usize) -> Option<Value> {
         let value = self.has(at).then(|| self.array.remove(self.before(at)))?;
@@ -69,7 +70,7 @@ impl Values {
         Some(value)
     }
 
-    /// Removes the last one, for taking the leaf apart.
+    /// Removes the last value, for freeing the leaf.
     pub(super) fn pop(&mut self) -> Option<Value> {
         self.array.pop()
     }

@@ -27,8 +27,8 @@ pub(super) fn back(root: &Node, from: &[u8], to: Option<Start<'_>>, visitor: Vis
     back_below(root, from, to, visitor).break_value()?
 }
 
-/// Passes `before` records, from the one that the path `from` leads to. Returns the leaf, the place
-/// and the path of the next one. Leaves in between are only counted.
+/// Skips `before` records, starting at the path `from`. Returns the leaf, index and path of the
+/// next record. Leaves in between are only counted.
 pub(super) fn nth(root: &Node, from: Path, mut before: usize) -> Option<(&Leaf, usize, Path)> {
     nth_below(root, from, &mut before)
 }
@@ -55,13 +55,13 @@ pub(super) fn count(
     }
 }
 
-/// Returns the place of the child that `start` leads to, and advances `start` by one level.
+/// Returns the index of the child that `start` leads to, and advances `start` by one level.
 #[inline]
 fn descend(start: &mut Option<Start<'_>>) -> Option<usize> {
     start.as_mut().map(|(_, path)| path.next_place())
 }
 
-/// Prepends the child's place `at` to the path of the record at which a visit has ended.
+/// Prepends the child index `at` to the path of the record at which a scan has ended.
 #[inline]
 fn ended_below(flow: ControlFlow<Ended>, at: usize) -> ControlFlow<Ended> {
     flow.map_break(|ended| ended.map(|(hash, path)| (hash, path.below(at))))
@@ -129,7 +129,7 @@ fn back_below(
     }
 }
 
-/// Shows the records at `places` to the visitor, up to the first one that is outside of the range.
+/// Passes the records at the indexes in `places` to the visitor, until one is outside of the range.
 #[inline]
 fn show(
     leaf: &Leaf,

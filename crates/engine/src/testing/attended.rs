@@ -40,7 +40,7 @@ impl Drop for Worker {
 /// The engine, and the threads that do its work.
 pub struct Attended<E> {
     engine: E,
-    /// `None`: the caller does the work at once.
+    /// The flush and compaction threads, or `None` if the caller runs the work inline.
     workers: Option<(Worker, Worker)>,
 }
 
@@ -51,17 +51,17 @@ impl<E: fmt::Debug> fmt::Debug for Attended<E> {
 }
 
 impl<E: Engine> Attended<E> {
-    /// The caller does the work at the end of each batch.
+    /// Wraps `engine` so that the calling thread runs the background work at the end of each batch.
     pub fn inline(engine: E) -> Self {
         Self { engine, workers: None }
     }
 
-    /// Two threads do the work.
+    /// Wraps `engine` so that two worker threads run the background work.
     pub fn threaded(engine: E) -> Self {
         Self { engine, workers: Some((Worker::start(), Worker::start())) }
     }
 
-    /// Has all due work done, and takes in its results.
+    /// Runs or dispatches all pending background work, and processes the results.
     ///
     /// # Errors
     /// As [`Background::settle`].
@@ -215,7 +215,7 @@ impl<E: Engine> Engine for Attended<E> {
     }
 
     fn seal(&mut self, note: &[u8]) -> Result<(), EngineError> {
-        // No work may be under way when a state is sealed.
+        // No work may be in progress when a state is sealed.
         self.rest()?;
         self.engine.seal(note)
     }

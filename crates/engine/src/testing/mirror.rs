@@ -14,7 +14,7 @@ use crate::engine::{Engine, EngineError, EngineStats, Found, Reader, Replaced, V
 use crate::way::Way;
 use crate::work::Fetched;
 
-/// Two engines that must agree. Durability, work and figures are those of the first one.
+/// Two engines that must agree. Durability, background work and statistics come from the first.
 #[derive(Debug)]
 pub struct MirrorEngine<A, B> {
     both: Both<A, B>,
@@ -22,8 +22,7 @@ pub struct MirrorEngine<A, B> {
     plain: BTreeSet<Vec<u8>>,
 }
 
-/// What the first engine knows without the device, compared with everything that the second one
-/// knows.
+/// A reader that compares the first engine's in-memory records with the second engine's full state.
 #[derive(Debug)]
 struct Both<A, B> {
     first: A,
@@ -48,7 +47,7 @@ impl<A: Engine, B: Engine> MirrorEngine<A, B> {
     /// Runs both engines, which must have the same records now.
     ///
     /// # Panics
-    /// When they differ.
+    /// Panics if the engines differ.
     pub fn new(first: A, second: B) -> Self {
         assert_eq!(first.applied(), second.applied(), "the mirrored engines differ from the start");
         compare_all(&first, &second);
@@ -58,7 +57,7 @@ impl<A: Engine, B: Engine> MirrorEngine<A, B> {
     /// Compares all records of both.
     ///
     /// # Panics
-    /// When a record differs.
+    /// Panics if a record differs.
     pub fn compare(&self) {
         compare_all(&self.both.first, &self.both.second);
     }

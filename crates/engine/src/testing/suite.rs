@@ -99,7 +99,7 @@ pub fn check_reopen(open: Open<'_>, reopen: Reopen<'_>) {
     }
 }
 
-/// No records, applied index 0.
+/// A fresh engine has no records, and its applied index is 0.
 pub fn a_fresh_engine_is_empty(open: Open<'_>) {
     let engine = open();
     assert_eq!(engine.applied(), 0);
@@ -144,7 +144,8 @@ pub fn a_visitor_can_get_other_records(open: Open<'_>) {
     }
 }
 
-/// Zero bytes, 0xFF bytes, lengths around every boundary, empty values.
+/// Checks keys and values with zero bytes, 0xFF bytes, lengths around every boundary, and empty
+/// values.
 pub fn keys_and_values_of_any_bytes_come_back(open: Open<'_>) {
     let mut engine = open();
     let mut model = Model::new();
@@ -173,7 +174,7 @@ pub fn deleting_what_is_absent_changes_nothing(open: Open<'_>) {
     assert_same(engine.as_ref(), &model, &|| "after deletes of absent keys".into());
 }
 
-/// Ascending or descending; `from` is included, `to` excluded; an empty `to` means: to the end.
+/// Scans in both directions include `from` and exclude `to`. An empty `to` means no upper bound.
 pub fn a_visit_is_in_byte_order_and_within_its_bounds(open: Open<'_>) {
     let (engine, model) = hundred(open);
     let bounds: [&[u8]; 9] =
@@ -221,7 +222,7 @@ pub fn a_count_is_that_of_a_visit_and_ends_with_its_steps(open: Open<'_>) {
     }
 }
 
-/// The same result as a visit up or back that ends after one record.
+/// `first` and `last` return the same record as a forward or backward scan that stops after one.
 pub fn first_and_last_find_the_nearest_record_within_their_bounds(open: Open<'_>) {
     let (engine, _) = hundred(open);
     let name = |found: Option<(Vec<u8>, Bytes)>| {
@@ -243,7 +244,7 @@ pub fn first_and_last_find_the_nearest_record_within_their_bounds(open: Open<'_>
     assert_eq!(first(b"k050", b"k050"), None);
 }
 
-/// An answer is a handle, not a copy.
+/// Cloning a returned value shares its bytes instead of copying them.
 pub fn cloning_an_answer_copies_no_bytes(open: Open<'_>) {
     let mut engine = open();
     engine.put(b"k", Bytes::from(vec![1; 1_000])).expect("put");
@@ -275,7 +276,7 @@ pub fn an_applied_index_that_does_not_grow_panics(open: Open<'_>) {
     }
 }
 
-/// A view would show half a batch.
+/// Taking a view during a batch panics, because the view would show half of the batch.
 pub fn a_view_within_a_batch_panics(open: Open<'_>) {
     let mut engine = open();
     put(&mut engine, b"k", b"1");
@@ -349,7 +350,7 @@ pub fn a_view_can_be_read_and_dropped_on_another_thread(open: Open<'_>) {
     assert_eq!(engine.stats().views, 0);
 }
 
-/// Many views at once, each with its own state, dropped from the middle.
+/// Many concurrent views each keep their own state, and can be dropped in any order.
 pub fn views_live_long_and_end_in_any_order(open: Open<'_>) {
     let mut engine = open();
     let mut model = Model::new();
@@ -387,8 +388,8 @@ pub fn a_view_outlives_its_engine(open: Open<'_>) {
     assert_same(view.as_ref(), &model, &|| "without its engine".into());
 }
 
-/// While the engine applies batches, its read-only copy and that copy's views show the state before
-/// them. What the copy knows without a device is right, too.
+/// While the engine applies batches, its read-only copy and that copy's views show the earlier
+/// state. The copy's in-memory reads are correct too.
 pub fn a_read_only_copy_stays_as_it_was(open: Open<'_>) {
     let mut engine = open();
     let mut model = Model::new();
@@ -426,8 +427,8 @@ pub fn a_read_only_copy_stays_as_it_was(open: Open<'_>) {
     }
 }
 
-/// After [`Engine::roll_back`] the engine, its views and what it knows without a device are as at
-/// the savepoint, whatever the batch has done.
+/// After [`Engine::roll_back`], the engine, its views and its in-memory reads show the state at the
+/// savepoint, whatever the batch has done.
 pub fn a_batch_that_is_rolled_back_leaves_no_trace(open: Open<'_>) {
     let (mut engine, mut model, mut dice) = (open(), Model::new(), Dice::new(11));
     for applied in 1..=200 {
@@ -512,8 +513,8 @@ pub fn maintaining_comes_to_an_end(open: Open<'_>) {
     assert_eq!(engine.stats().reclaimable, 0, "after a reset");
 }
 
-/// The engine's figures for records and payload are exact, unless it says that they are estimates.
-/// The number of views is always exact. Memory is at least the payload, and falls again.
+/// The record and payload statistics are exact, unless the engine marks them as estimates. The
+/// number of views is always exact. Memory usage is at least the payload, and falls again.
 pub fn the_figures_follow_the_content(open: Open<'_>) {
     let mut engine = open();
     let empty = engine.stats();

@@ -6,7 +6,7 @@ use std::panic::{AssertUnwindSafe, Location, catch_unwind};
 use crate::engine::EngineError;
 
 thread_local! {
-    /// True while this thread is in [`guarded`]. A panic hook has no other way to learn that.
+    /// True while this thread is in [`guarded`]. The panic hook has no other way to detect that.
     static IS_GUARDED: Cell<bool> = const { Cell::new(false) };
 }
 
@@ -25,8 +25,8 @@ pub(super) fn guarded<T>(call: impl FnOnce() -> Result<T, EngineError>) -> Resul
     })
 }
 
-/// True if the panic at `place`, on this thread, will be returned as damage and does not come from
-/// this crate's own code. A bug of ours would strike all members, and they must not all discard
+/// Returns true if the panic at `place` on this thread will be reported as corruption, and does not
+/// come from this crate. A bug in this crate would affect all members, which must not all discard
 /// their data because of it.
 pub(in crate::disk) fn is_damage(place: &Location<'_>) -> bool {
     let ours = file!().trim_end_matches("disk/base/guard.rs");

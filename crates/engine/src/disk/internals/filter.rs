@@ -29,7 +29,8 @@ pub(super) struct Filter {
 /// Where the bits of the filter begin.
 const BITS_AT: usize = HEAD.len() + 16;
 
-/// The filters of one table, in the order of its keys. Each but the last comes with its last key.
+/// The filter partitions of one table, in key order. Each partition except the last is paired with
+/// its last key.
 #[derive(Clone)]
 pub(super) struct Filters(Arc<[(Option<UserKey>, Filter)]>);
 
@@ -42,7 +43,7 @@ fn places(table: &Table, file: &File) -> Option<Vec<(Option<UserKey>, BlockHandl
     let mut places = Vec::new();
     for part in index.iter() {
         let end = index.as_slice().get(part.end_key.0..part.end_key.1);
-        // The tree writes these keys in full. Half a key would lead to the wrong part.
+        // The tree writes these keys in full. A truncated key would select the wrong partition.
         let end = end.filter(|_| part.prefix.is_none())?;
         places.push((Some(end.into()), BlockHandle::new(part.offset, part.size)));
     }
@@ -51,8 +52,8 @@ fn places(table: &Table, file: &File) -> Option<Vec<(Option<UserKey>, BlockHandl
 }
 
 impl Filters {
-    /// `None` when `table` has none in this form, or can't be read now. A read error is ignored
-    /// here, and reported when the table itself is read.
+    /// Reads the filters of `table`. Returns `None` if they are missing, in another format, or
+    /// unreadable. A read error is ignored here, and reported when the table itself is read.
     pub(super) fn of(table: &Table) -> Option<Self> {
         #[expect(clippy::disallowed_methods, reason = "the engine's own directory")]
         let file = File::open(&*table.path).ok()?;
@@ -74,7 +75,7 @@ impl Filters {
         if let [(_, filter)] = &*self.0 { Some(filter.clone()) } else { None }
     }
 
-    /// False: `key`, whose hash is `hash`, is not in the table.
+    /// Returns false if `key`, whose hash is `hash`, is definitely not in the table.
     pub(super) fn may_have(&self, key: &[u8], hash: u64) -> bool {
         let at = self.0.partition_point(|(end, _)| end.as_deref().is_some_and(|end| end < key));
         self.0.get(at).is_none_or(|(_, filter)| filter.may_have(hash))
@@ -113,12 +114,13 @@ impl Filter {
         byte.is_none_or(|byte| byte & (0x80 >> (at % 8)) != 0)
     }
 
-    /// False: the key with this hash is not in the table. Checks only two bits.
+    /// Checks only two bits, and returns false if the key with this hash is definitely not in the
+    /// table.
     pub(super) fn is_likely(&self, hash: u64) -> bool {
         self.has_bit(hash) & self.has_bit(hash.wrapping_add(second(hash)))
     }
 
-    /// False: the key with this hash is not in the table.
+    /// Returns false if the key with this hash is definitely not in the table.
     fn may_have(&self, hash: u64) -> bool {
         let (mut first, mut step) = (hash, second(hash));
         (1..=self.hashes).all(|nth| {

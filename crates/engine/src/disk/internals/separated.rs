@@ -25,7 +25,7 @@ pub(super) const MAGIC: &[u8; 4] = b"BLOB";
 /// Bytes in front of the key.
 pub(in crate::disk) const HEADER_BYTES: usize = 4 + 16 + 8 + 2 + 4 + 4;
 
-/// The value files of one state of a tree. They stay on the disk as long as somebody uses them.
+/// The value files of one version of a tree. The files stay on disk as long as they are in use.
 pub(super) struct Separated {
     tree: TreeId,
     files: BTreeMap<u64, BlobFile>,
@@ -84,8 +84,8 @@ impl Separated {
     }
 }
 
-/// Where the value is that `item` points to. The tree's type for the result can't be named outside
-/// of its crate, so the compiler infers it from `_user`.
+/// Decodes the location of the value that `item` points to. The tree's type for the result can't be
+/// named outside of its crate, so the compiler infers the type from `_user`.
 fn place_for<T: Decode>(
     _user: fn(&Cache, TreeId, &T) -> Option<UserValue>,
     item: &InternalValue,

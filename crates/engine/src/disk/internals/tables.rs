@@ -28,7 +28,7 @@ const ASKED_FIRST: usize = 64;
 const _: () = assert!(ASKED_FIRST <= u64::BITS as usize);
 
 pub(in crate::disk) struct Tables {
-    /// The newest first.
+    /// The sorted runs, newest first.
     runs: Vec<Run>,
     /// The first level's filters again, in one array for fast lookups: one for each run, and `None`
     /// where a run has more than one filter.
@@ -39,13 +39,13 @@ pub(in crate::disk) struct Tables {
 
 /// Tables whose keys do not overlap, in key order.
 struct Run {
-    /// In the first level, the filter and index of each table are in memory, unless they are in
-    /// parts.
+    /// The run's tables. In the first level, each table's filter and index are in memory unless
+    /// they are partitioned.
     tables: Vec<Table>,
     /// The filters of each table, where there is memory for them.
     filters: Vec<Option<Filters>>,
-    /// The tree's own handles. A table that is no longer needed loses its file when the last of
-    /// them is dropped.
+    /// The tree's own table handles. An obsolete table's file is deleted when its last handle is
+    /// dropped.
     _files: Vec<Table>,
 }
 
@@ -75,9 +75,9 @@ impl fmt::Debug for Tables {
     }
 }
 
-/// Opens `table` with its filter and its index in memory. For ingested tables, as all flushes are,
-/// the tree leaves them to its cache, and each lookup would ask that cache once for every run.
-/// A table in parts is returned as it is: the tree never keeps parts in memory.
+/// Opens `table` with its filter and index pinned in memory. For ingested tables, which include all
+/// flushes, the tree leaves both to its cache, and each lookup would query that cache once per run.
+/// A partitioned table is returned unchanged, because the tree never pins partitions.
 fn pinned(table: &Table, tree: &AnyTree) -> Table {
     if table.pinned_filter_block.is_some() || table.regions.filter_tli.is_some() {
         return table.clone();
@@ -92,19 +92,20 @@ fn pinned(table: &Table, tree: &AnyTree) -> Table {
 }
 
 impl Tables {
-    /// The tables of `tree` now; `before` are the tables before its last change. The filters of all
-    /// levels but the first may take `filter_bytes_max`. Waits for a change that is under way.
+    /// Lists the current tables of `tree`. `before` is the list from before the last change. The
+    /// filters of all levels but the first may use `filter_bytes_max`. Blocks while a change is in
+    /// progress.
     pub(in crate::disk) fn of(
         tree: &AnyTree,
         before: Option<&Self>,
         filter_bytes_max: u64,
     ) -> Self {
-        // Nothing is taken over from a tree that was closed: its open files would keep their disk
+        // Reuse nothing from a tree that was closed, because its open files would keep their disk
         // space.
         let before = before.filter(|before| before.separated.is_of(tree));
         let known: BTreeMap<_, _> = before.iter().flat_map(|before| before.all()).collect();
-        // Order matters: the version is asked once, because a moment later the tree may have
-        // removed a value's file.
+        // Order matters: read the version only once, because the tree may remove a value file at
+        // any moment.
         let version = tree.current_version();
         let (mut runs, mut first, mut bytes_left) = (Vec::new(), Vec::new(), filter_bytes_max);
         for (level, of_level) in version.iter_levels().enumerate() {
@@ -143,7 +144,7 @@ impl Tables {
         tables
     }
 
-    /// Bytes of the filters in memory, and of the lists of the indexes' parts.
+    /// Returns the memory used by filters and by the lists of index partitions.
     pub(in crate::disk) fn memory_bytes(&self) -> u64 {
         self.memory_bytes
     }
@@ -187,12 +188,12 @@ impl Tables {
         Ok(0)
     }
 
-    /// True when memory can tell that `key` does not exist.
+    /// Returns true if the in-memory key ranges and filters prove that `key` does not exist.
     pub(in crate::disk) fn lacks(&self, key: &[u8]) -> bool {
         self.tables_that_may_have(key, Builder::get_hash(key)).next().is_none()
     }
 
-    /// The newest first.
+    /// Returns the tables that may contain `key`, newest first.
     fn tables_that_may_have(&self, key: &[u8], hash: u64) -> impl Iterator<Item = &Table> {
         let is_likely =
             |filter: &Option<Filter>| filter.as_ref().is_none_or(|filter| filter.is_likely(hash));

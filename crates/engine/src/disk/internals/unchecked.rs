@@ -29,7 +29,7 @@ use crate::disk::errors::damage;
 use crate::engine::EngineError;
 
 const TRAILER_BYTES: u64 = 4 + 1 + 1 + 16 + 8 + 8;
-/// The fields of a section in the contents, without its name.
+/// The size of a section's entry in the table of contents, excluding the section's name.
 const SECTION_BYTES: u64 = 8 + 8 + 2;
 const LINK_BYTES: u64 = 32;
 /// A value file is checked once its unused bytes reach its length divided by this. The tree
@@ -120,7 +120,8 @@ pub(in crate::disk) struct Checked {
 }
 
 impl Checked {
-    /// Checks what the next compaction of `tree` may read; each file once.
+    /// Checks the files that the next compaction of `tree` may read. Each file is checked only
+    /// once.
     pub(in crate::disk) fn before_compaction(&mut self, tree: &AnyTree) -> Result<(), EngineError> {
         let (version, mut now) = (tree.current_version(), Self::default());
         for table in version.iter_tables() {
@@ -167,8 +168,8 @@ fn check_values(path: &Path) -> Result<(), EngineError> {
     Ok(())
 }
 
-/// The tree does not check the file that names its tables: a flipped bit there could move a table
-/// to another level, and bring back overwritten values.
+/// Verifies the manifest, which the tree does not check. A flipped bit there could move a table to
+/// another level, and bring back overwritten values.
 fn check_manifest(path: &Path) -> Result<(), EngineError> {
     let current = match fs::read(path.join("current")) {
         Ok(current) => current,

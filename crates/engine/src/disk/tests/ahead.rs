@@ -53,7 +53,7 @@ fn what_was_fetched_before_a_change_is_not_let_in() {
     let dir = tempfile::tempdir().unwrap();
     let (engine, model) = sealed(dir.path());
     drop(engine);
-    // So small that no written record stays in the cache.
+    // Use a cache so small that it retains no written record.
     let factory = DiskFactory::new(DiskOptions { cache_bytes: 2, ..SMALL });
     for flush in [false, true] {
         let mut engine = Attended::inline(factory.open(dir.path()).unwrap().unwrap());

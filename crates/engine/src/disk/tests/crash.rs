@@ -42,7 +42,7 @@ fn writes_go_on_after_any_number_of_crashes() {
     let mut engine = factory.fresh(dir.path()).unwrap();
     engine.seal(b"").unwrap();
     for life in 0..12_u64 {
-        // Work of the process before is lost half-way: taken, and never done.
+        // Simulate a crash during background work, by taking a job and never running it.
         let taken = engine.background_mut().unwrap().take_work();
         drop((taken, engine));
         engine = factory.open(dir.path()).unwrap().unwrap();

@@ -5,7 +5,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use super::*;
 use crate::disk::errors::damage;
 
-/// One flipped bit in a table's index once became a read at a position that no file can have.
+/// A flipped bit in a table's index can cause a read at an impossible file position.
 #[test]
 fn a_place_that_no_file_can_have_is_damage_and_no_failure_of_the_device() {
     use std::io::{Error, ErrorKind};

@@ -257,7 +257,7 @@ fn records_that_come_and_go_between_two_flushes_leave_no_tombstones() {
 fn scattered_tombstones_that_are_passed_again_and_again_are_purged() {
     let dir = tempfile::tempdir().unwrap();
     let mut engine = queue(dir.path());
-    // Too few in a row for a gap.
+    // Leave too few consecutive tombstones to form a gap.
     take(&mut engine, &(0..RECORDS).filter(|n| n % 50 != 0).map(key).collect::<Vec<_>>());
     let is_purged = (0..200).any(|_| {
         let before = passed(&engine);

@@ -197,7 +197,7 @@ fn records_that_were_never_flushed_are_absent_in_the_batch_that_deletes_them() {
     engine.put(b"below", Bytes::new()).unwrap();
     engine.write(1).unwrap();
     engine.rest().unwrap();
-    // More than the cache of records remembers.
+    // Use more keys than the record cache can hold.
     let keys: Vec<_> = (0..2000).map(plain_key).collect();
     for key in &keys {
         engine.put(key, Bytes::new()).unwrap();

@@ -28,7 +28,7 @@ fn add(engine: &mut dyn Engine, number: u64, elements: std::ops::Range<u64>) {
     work(engine);
 }
 
-/// The size of a range, if that is known without the device.
+/// Returns the number of records in a range, if they can be counted without disk access.
 fn resident_size(engine: &dyn Engine, number: u64) -> Option<u64> {
     let (from, to) = GROUPING.range(number);
     engine.resident().count(&from, &to, &mut || Ok(())).ok()

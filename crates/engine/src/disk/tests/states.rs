@@ -179,7 +179,7 @@ fn names(dir: &Path) -> Vec<(std::path::PathBuf, u64)> {
     files(dir).into_keys().map(|path| (path.clone(), links(&path))).collect()
 }
 
-/// Opening a tree removes files that a compaction has left. A start must not wait for that.
+/// Opening a tree removes files that a compaction has left behind. Startup must not wait for that.
 #[test]
 fn what_a_start_has_no_use_for_is_removed_by_the_first_work_and_not_by_the_start() {
     let dir = tempfile::tempdir().unwrap();

@@ -54,7 +54,7 @@ fn flush_once(engine: &mut dyn Engine) -> Option<Work> {
     compaction
 }
 
-/// Does all due work, from `first` on; tells of each compaction whether it was urgent.
+/// Runs all pending work, starting with `first`. Returns whether each compaction was urgent.
 fn compact_all(engine: &mut dyn Engine, first: Option<Work>) -> Vec<bool> {
     let (mut next, mut urgent) = (first, Vec::new());
     while let Some(work) = next {

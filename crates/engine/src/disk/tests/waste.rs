@@ -36,7 +36,7 @@ fn fill(engine: &mut dyn Engine, count: u64, value_bytes: usize) {
 
 const OPTIONS: DiskOptions = DiskOptions { flush_bytes: 1 << 20, ..SMALL };
 
-/// How many values of which length: 8 MB of each.
+/// Pairs of a value count and a value length. Each pair totals 8 MB.
 const VALUES: [(u64, usize); 2] = [(16_000, 500), (800, 10_000)];
 
 #[test]

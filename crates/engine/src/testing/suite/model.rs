@@ -56,7 +56,7 @@ impl Dice {
         self.next() % bound
     }
 
-    /// A place in something of length `len`.
+    /// Returns a random index below `len`.
     pub(super) fn index(&mut self, len: usize) -> usize {
         usize::try_from(self.below(len as u64)).expect("below a usize")
     }
@@ -77,7 +77,7 @@ impl Dice {
     pub(super) fn value(&mut self) -> Bytes {
         let len = match self.below(50) {
             0 => self.index(70_000),
-            // Of one length, so that one may overwrite another.
+            // Use one fixed length, so that values can overwrite each other in place.
             1..30 => 40,
             _ => self.index(100),
         };
@@ -156,7 +156,7 @@ struct Run {
     in_batch: bool,
     views: Vec<(Box<dyn View>, Model)>,
     copies: Vec<(Box<dyn Engine>, Model)>,
-    /// A read that ends late.
+    /// A prefetch whose result is delivered late.
     late: Option<Fetch>,
 }
 
@@ -239,7 +239,7 @@ impl Run {
         self.in_batch = true;
     }
 
-    /// What a write learns about `key` must be true, but need not be the whole record.
+    /// Checks that `replaced` is correct for `key`, although it need not return the whole record.
     fn assert_replaced(&self, key: &[u8]) {
         let is_true = match self.engine.replaced(key).expect("replaced") {
             Replaced::Absent => !self.model.contains_key(key),
@@ -259,7 +259,7 @@ impl Run {
         assert!(self.engine.get(&key).expect("get").is_none(), "{}", self.at());
     }
 
-    /// Deletes neighbours, among which one may be left out, and another key may come.
+    /// Deletes a run of adjacent keys, which may omit one key and include an unrelated key.
     fn delete_run(&mut self) {
         let (from, count) = (self.dice.key(), 1 + self.dice.index(40));
         let mut keys: Vec<_> =
@@ -278,7 +278,7 @@ impl Run {
         }
     }
 
-    /// Changes keys after a hint and before they are read: a hint is no promise.
+    /// Changes keys between a prefetch hint and their reads, which the engine must tolerate.
     fn hinted(&mut self) {
         let keys: Vec<Vec<u8>> = (0..=self.dice.index(20)).map(|_| self.dice.key()).collect();
         let hinted: Vec<&[u8]> = keys.iter().map(Vec::as_slice).collect();
@@ -298,7 +298,7 @@ impl Run {
         }
     }
 
-    /// Has some keys read ahead, and uses the result of this or an earlier read.
+    /// Prefetches some keys, and delivers the result of this or an earlier prefetch.
     fn read_ahead(&mut self) {
         let need =
             |dice: &mut Dice| Prefetch { key: dice.key(), only_replaced: dice.below(2) == 0 };
@@ -365,11 +365,11 @@ impl Run {
         );
     }
 
-    /// A visit that ends early has shown the first records.
+    /// Checks that a scan which stops early returns the first records.
     fn look_at_some(&mut self, from: &[u8], to: &[u8]) {
         let count = 1 + self.dice.index(40);
         if self.dice.below(2) == 0 {
-            // What it remembers outlives the next changes.
+            // The state that this hint caches outlives the next changes.
             self.engine.expect_nth(&[(from, count - 1), (to, count), (from, 9 * count)]);
         }
         for before in [count - 1, 9 * count] {
@@ -425,7 +425,7 @@ impl Run {
         self.assert_resident(&*copy, &frozen);
     }
 
-    /// What `engine` knows without a device must be right.
+    /// Checks that every record which `engine` serves from memory is correct.
     fn assert_resident(&self, engine: &dyn Engine, model: &Model) {
         for key in self.model.keys().chain(model.keys()) {
             match engine.resident().get(key) {
