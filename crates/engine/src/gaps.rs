@@ -374,7 +374,7 @@ mod tests {
     }
 
     #[test]
-    fn what_saves_the_least_is_forgotten_first() {
+    fn the_gap_with_the_fewest_tombstones_is_forgotten_first() {
         let mut gaps = Gaps::default();
         for n in 0..1000_u64 {
             gaps.learn(vec![gap(&format!("{n:04}a"), &format!("{n:04}b"), 64 + n * 7 % 1000)]);

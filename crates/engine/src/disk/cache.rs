@@ -188,7 +188,7 @@ mod tests {
     }
 
     #[test]
-    fn it_keeps_to_its_size_and_to_what_is_asked_for() {
+    fn the_cache_stays_within_its_size_and_keeps_hot_records() {
         let mut cache = RecordCache::new(1024 * 1024);
         let value = Bytes::from(vec![1; 1000]);
         for n in 0..100_000_u32 {

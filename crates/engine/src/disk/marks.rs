@@ -351,7 +351,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_marked_is_known_from_the_end_of_its_batch_until_it_is_changed() {
+    fn a_mark_lasts_from_the_end_of_its_batch_until_the_key_changes() {
         let mut keys = Marks::new(64 * 1024);
         keys.change(&key(1));
         keys.mark(&key(1));
@@ -398,7 +398,7 @@ mod tests {
     }
 
     #[test]
-    fn who_was_found_absent_is_so_until_it_is_put_or_deleted() {
+    fn an_absent_mark_lasts_until_the_key_is_put_or_deleted() {
         let mut keys = Marks::new(64 * 1024);
         for n in 1..=3 {
             keys.mark_absent(&key(n));
@@ -434,7 +434,7 @@ mod tests {
     }
 
     #[test]
-    fn who_is_absent_gives_way_before_who_is_there_and_that_is_told() {
+    fn absent_marks_are_evicted_first_and_evictions_are_reported() {
         let mut keys = Marks::new(1);
         mark(&mut keys, 0..10);
         assert!(!keys.mark_absent(&key(100)) && !keys.mark_absent(&key(101)));
@@ -463,7 +463,7 @@ mod tests {
     }
 
     #[test]
-    fn it_keeps_what_fits_and_rather_what_is_written_again() {
+    fn marks_stay_within_capacity_and_favour_rewritten_keys() {
         // Enough for 12,288 keys.
         let mut keys = Marks::new(128 * 1024);
         let known =
@@ -484,7 +484,7 @@ mod tests {
     }
 
     #[test]
-    fn with_hardly_any_memory_it_forgets_and_makes_nothing_up() {
+    fn a_tiny_table_forgets_marks_but_never_invents_them() {
         let mut keys = Marks::new(1);
         mark(&mut keys, 0..100);
         assert_eq!((0..200).filter(|n| has(&keys, &key(*n))).count(), 12);

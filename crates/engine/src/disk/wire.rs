@@ -194,7 +194,7 @@ mod tests {
     }
 
     #[test]
-    fn every_key_is_behind_the_meta_record_and_comes_back() {
+    fn every_key_sorts_after_the_meta_record_and_round_trips() {
         for key in [&b"\0"[..], b"k", &[0xff; 100]] {
             assert!(tree_key(key).as_slice() > &META[..]);
             assert!(tree_key(key) < tree_to(b""));

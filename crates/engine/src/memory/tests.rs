@@ -110,7 +110,7 @@ fn filled(count: u64, index: impl Fn(u64) -> u64) -> Tree {
 }
 
 #[test]
-fn runs_of_records_go_from_any_place_and_leave_the_others_and_a_view_whole() {
+fn deleting_runs_of_records_leaves_other_records_and_views_intact() {
     for (index, run) in [(scattered as fn(u64) -> u64, 4096), (|n| n, 4096), (|n| n, 45)] {
         let mut tree = filled(30_000, index);
         let mut keys: Vec<_> = (0..30_000).map(|n| key(index(n))).collect();
@@ -200,7 +200,7 @@ fn a_leaf_holds_few_very_long_keys() {
 }
 
 #[test]
-fn what_neighbours_begin_with_takes_memory_once() {
+fn a_prefix_shared_by_neighbouring_keys_is_stored_once() {
     let mut tree = Tree::new(Reclaim::new());
     for n in 0..20_000 {
         let key = format!("application:tenant:session:{:08}", scattered(n) % 100_000);
@@ -249,7 +249,7 @@ fn deletes_in_key_order_keep_the_shape_from_either_end() {
 }
 
 #[test]
-fn the_books_are_right_when_views_force_copies() {
+fn the_statistics_stay_correct_when_views_force_copies() {
     let mut tree = filled(5_000, scattered);
     let empty = tree.reclaim().memory_bytes();
     assert_eq!(empty, 0);
@@ -312,7 +312,7 @@ fn memory_falls_step_by_step_after_a_reset() {
 }
 
 #[test]
-fn a_successor_takes_apart_what_its_predecessor_left() {
+fn a_new_engine_frees_the_garbage_of_its_predecessor() {
     let mut old = MemoryEngine::new();
     for n in 0..1_000_u32 {
         old.put(&n.to_be_bytes(), Bytes::from(vec![1; 1_000])).unwrap();

@@ -190,7 +190,7 @@ mod tests {
     }
 
     #[test]
-    fn large_values_are_shared_and_keep_their_place() {
+    fn large_values_are_shared_and_keep_their_address() {
         let bytes = Bytes::from(vec![1; SMALL_BYTES_MAX + 1]);
         assert_eq!(Value::as_given(bytes.clone()).as_slice().as_ptr(), bytes.as_ptr());
         let short = Bytes::from_static(b"short");

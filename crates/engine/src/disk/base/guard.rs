@@ -38,7 +38,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_panic_of_our_own_is_no_damage() {
+    fn a_panic_in_this_crate_is_not_reported_as_corruption() {
         assert!(!guarded(|| Ok(is_damage(Location::caller()))).unwrap());
     }
 }

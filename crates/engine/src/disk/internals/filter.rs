@@ -146,7 +146,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn it_says_what_the_trees_own_says() {
+    fn the_filter_agrees_with_the_lsm_tree_filter() {
         for keys in [1_u16, 2, 7, 1000, 30_000] {
             let hash = |key: u64| Builder::get_hash(&key.to_be_bytes());
             let mut builder = BloomConstructionPolicy::BitsPerKey(10.0).init(usize::from(keys));
@@ -189,7 +189,7 @@ mod tests {
     }
 
     #[test]
-    fn another_format_is_none() {
+    fn a_filter_in_another_format_is_not_decoded() {
         let mut builder = BloomConstructionPolicy::BitsPerKey(10.0).init(100);
         builder.set_with_hash(7);
         let bytes = builder.build();

@@ -6,7 +6,7 @@ use std::ops::ControlFlow;
 use super::*;
 
 #[test]
-fn what_is_not_in_memory_is_cold_until_it_was_fetched() {
+fn a_record_on_disk_is_cold_until_it_is_fetched() {
     let dir = tempfile::tempdir().unwrap();
     let (engine, model) = sealed(dir.path());
     drop(engine);
@@ -49,7 +49,7 @@ fn a_key_that_the_filters_exclude_needs_no_fetch() {
 }
 
 #[test]
-fn what_was_fetched_before_a_change_is_not_let_in() {
+fn a_record_fetched_before_a_change_is_not_cached() {
     let dir = tempfile::tempdir().unwrap();
     let (engine, model) = sealed(dir.path());
     drop(engine);
@@ -114,7 +114,7 @@ fn replaced_records_are_read_once_even_if_the_cache_is_full() {
 }
 
 #[test]
-fn of_large_values_no_more_are_read_ahead_than_memory_allows() {
+fn prefetching_large_values_respects_the_memory_limit() {
     let dir = tempfile::tempdir().unwrap();
     let mut engine = Attended::inline(fresh(dir.path(), SMALL));
     let keys: Vec<Vec<u8>> = (0..200_u32).map(|n| n.to_be_bytes().to_vec()).collect();
@@ -138,7 +138,7 @@ fn of_large_values_no_more_are_read_ahead_than_memory_allows() {
 }
 
 #[test]
-fn what_is_held_is_known_until_it_is_released_whatever_the_cache_lets_go_of() {
+fn held_records_survive_cache_evictions_until_they_are_released() {
     let dir = tempfile::tempdir().unwrap();
     let (mut engine, model) = cold(dir.path());
     let mut keys: Vec<_> = model.keys().cloned().collect();
@@ -177,7 +177,7 @@ fn what_is_held_is_known_until_it_is_released_whatever_the_cache_lets_go_of() {
 }
 
 #[test]
-fn what_was_looked_through_is_looked_through_again_without_the_device() {
+fn a_prefetched_range_is_scanned_again_without_disk_reads() {
     let dir = tempfile::tempdir().unwrap();
     let (mut engine, mut model) = cold(dir.path());
     let take = |reader: &dyn Reader, from: &[u8], to: &[u8], count: usize| {
@@ -224,7 +224,7 @@ fn what_was_looked_through_is_looked_through_again_without_the_device() {
 }
 
 #[test]
-fn what_was_looked_through_backwards_is_known_either_way_without_the_device() {
+fn a_range_prefetched_backwards_serves_both_directions_from_memory() {
     let dir = tempfile::tempdir().unwrap();
     let (mut engine, mut model) = cold(dir.path());
     let take = |reader: &dyn Reader, way: Way, (from, to): (&[u8], &[u8]), count: usize| {
@@ -258,7 +258,7 @@ fn what_was_looked_through_backwards_is_known_either_way_without_the_device() {
 }
 
 #[test]
-fn what_was_read_before_a_flush_has_ended_is_not_held() {
+fn records_read_before_a_flush_ended_are_not_held() {
     let dir = tempfile::tempdir().unwrap();
     let (mut engine, model) = cold(dir.path());
     let key = model.keys().next().unwrap().clone();

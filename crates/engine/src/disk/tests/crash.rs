@@ -35,7 +35,7 @@ fn a_crash_loses_whole_batches_and_none_that_was_durable() {
 /// fjall-rs/fjall#257: after a kill and a reopen, writes stopped for ever, because they waited for
 /// flushes that nobody did.
 #[test]
-fn writes_go_on_after_any_number_of_crashes() {
+fn writes_continue_after_any_number_of_crashes() {
     let dir = tempfile::tempdir().unwrap();
     let options = DiskOptions { flush_bytes: 4 * 1024, ..SMALL };
     let factory = DiskFactory::new(options);

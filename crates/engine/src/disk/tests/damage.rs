@@ -7,7 +7,7 @@ use crate::disk::errors::damage;
 
 /// A flipped bit in a table's index can cause a read at an impossible file position.
 #[test]
-fn a_place_that_no_file_can_have_is_damage_and_no_failure_of_the_device() {
+fn an_impossible_file_offset_is_corruption_and_not_a_disk_failure() {
     use std::io::{Error, ErrorKind};
     use std::os::unix::fs::FileExt as _;
 
@@ -141,7 +141,7 @@ fn no_memory_is_reserved_for_a_count_with_a_flipped_bit() {
 }
 
 #[test]
-fn damage_that_a_read_meets_is_there_after_a_restart() {
+fn corruption_found_by_a_read_is_remembered_after_a_restart() {
     let dir = tempfile::tempdir().unwrap();
     let (engine, _) = sealed(dir.path());
     drop(engine);

@@ -52,12 +52,12 @@ fn passed(engine: &dyn Engine) -> u64 {
 }
 
 #[test]
-fn whoever_takes_the_first_records_over_and_over_passes_none_of_them_many_times() {
+fn repeatedly_removing_the_first_records_does_not_rescan_tombstones() {
     whoever_takes_the_nearest_records_passes_none_of_them_many_times(Way::Up);
 }
 
 #[test]
-fn whoever_takes_the_last_records_over_and_over_passes_none_of_them_many_times() {
+fn repeatedly_removing_the_last_records_does_not_rescan_tombstones() {
     whoever_takes_the_nearest_records_passes_none_of_them_many_times(Way::Back);
 }
 
@@ -90,7 +90,7 @@ fn whoever_takes_the_nearest_records_passes_none_of_them_many_times(way: Way) {
 }
 
 #[test]
-fn what_a_view_has_found_serves_the_engine_and_the_next_view() {
+fn gaps_found_by_a_view_serve_the_engine_and_the_next_view() {
     let dir = tempfile::tempdir().unwrap();
     let mut engine = queue(dir.path());
     loop {
@@ -126,7 +126,7 @@ fn a_record_at_either_end_of_deleted_ones_is_found_without_passing_them() {
 }
 
 #[test]
-fn what_is_put_into_a_gap_is_found() {
+fn a_record_put_into_a_gap_is_found() {
     let dir = tempfile::tempdir().unwrap();
     let mut engine = queue(dir.path());
     let keys: Vec<_> = (0..RECORDS).map(key).collect();
@@ -165,7 +165,7 @@ fn compare(reader: &dyn Reader, model: &Model, (from, to, count): (u32, u32, usi
 }
 
 #[test]
-fn whatever_is_put_and_deleted_visits_give_what_is_there() {
+fn scans_match_the_model_after_random_puts_and_deletes() {
     let dir = tempfile::tempdir().unwrap();
     let mut engine = Attended::inline(fresh(dir.path(), SMALL));
     let (mut model, mut views) = (Model::new(), Vec::new());

@@ -82,7 +82,7 @@ fn after_a_reset_or_a_restart_nothing_is_plain_that_was_not_marked_since() {
 }
 
 #[test]
-fn a_key_that_is_nowhere_is_put_without_the_device() {
+fn a_new_key_is_put_without_a_disk_read() {
     let dir = tempfile::tempdir().unwrap();
     let options = DiskOptions { cache_bytes: 1 << 20, flush_bytes: 64 << 10 };
     let mut engine = Attended::inline(fresh(dir.path(), options));
@@ -136,7 +136,7 @@ fn a_key_that_is_nowhere_is_put_without_the_device() {
 }
 
 #[test]
-fn what_an_open_batch_has_done_is_no_mark() {
+fn changes_of_an_open_batch_create_no_mark() {
     let dir = tempfile::tempdir().unwrap();
     let (mut engine, _) = cold(dir.path());
     let key = b"plain or absent".to_vec();
@@ -156,7 +156,7 @@ fn what_an_open_batch_has_done_is_no_mark() {
 }
 
 #[test]
-fn whose_mark_gives_way_to_a_new_key_is_read_ahead() {
+fn a_key_whose_mark_is_evicted_by_a_new_key_is_prefetched() {
     let dir = tempfile::tempdir().unwrap();
     // Enough for 6,144 marks and for all filters.
     let options = DiskOptions { cache_bytes: 256 << 10, flush_bytes: 64 << 10 };
@@ -210,7 +210,7 @@ fn records_that_were_never_flushed_are_absent_in_the_batch_that_deletes_them() {
 }
 
 #[test]
-fn the_caches_follow_the_engines_part_of_its_process() {
+fn the_caches_are_resized_to_the_engines_share() {
     let dir = tempfile::tempdir().unwrap();
     let mut engine = fresh(dir.path(), DiskOptions { cache_bytes: 4 << 20, flush_bytes: 4 << 20 });
     let keys = Vec::from_iter((0..4000_u32).map(u32::to_be_bytes));

@@ -7,7 +7,7 @@ use std::path::Path;
 use super::*;
 
 #[test]
-fn the_newest_whole_state_is_opened_and_all_others_go() {
+fn the_newest_complete_state_is_opened_and_the_others_are_removed() {
     let dir = tempfile::tempdir().unwrap();
     let factory = DiskFactory::new(SMALL);
     let names = || {
@@ -132,7 +132,7 @@ fn files(dir: &Path) -> BTreeMap<std::path::PathBuf, Vec<u8>> {
 }
 
 #[test]
-fn whoever_looks_at_a_state_changes_no_byte_of_it() {
+fn inspecting_a_state_changes_no_file() {
     let dir = tempfile::tempdir().unwrap();
     let factory = DiskFactory::new(SMALL);
     assert!(factory.look(&dir.path().join("nothing")).is_err());
@@ -181,7 +181,7 @@ fn names(dir: &Path) -> Vec<(std::path::PathBuf, u64)> {
 
 /// Opening a tree removes files that a compaction has left behind. Startup must not wait for that.
 #[test]
-fn what_a_start_has_no_use_for_is_removed_by_the_first_work_and_not_by_the_start() {
+fn leftover_files_are_removed_by_background_work_and_not_at_startup() {
     let dir = tempfile::tempdir().unwrap();
     drop(sealed(dir.path()));
     let tables = dir.path().join("state-1/tables");

@@ -153,7 +153,7 @@ fn lookups_and_scans_wait_for_no_change_of_the_tree() {
 }
 
 #[test]
-fn a_tree_is_not_opened_again_while_somebody_looks_into_tables_that_it_has_replaced() {
+fn a_tree_is_not_reopened_while_replaced_tables_have_readers() {
     let dir = tempfile::tempdir().unwrap();
     let factory = DiskFactory::new(DiskOptions { flush_bytes: 1024, ..SMALL });
     let mut engine = factory.opener().open_at(home::Home::new(dir.path(), 1)).unwrap();
@@ -168,7 +168,7 @@ fn a_tree_is_not_opened_again_while_somebody_looks_into_tables_that_it_has_repla
 }
 
 #[test]
-fn what_a_flush_leaves_behind_is_taken_apart_elsewhere_once_no_view_needs_it() {
+fn a_flushed_overlay_is_freed_in_the_background_once_no_view_needs_it() {
     let dir = tempfile::tempdir().unwrap();
     let mut engine = fresh(dir.path(), DiskOptions { cache_bytes: 2048, ..DiskOptions::default() });
     for n in 0..1000_u32 {

@@ -40,7 +40,7 @@ const OPTIONS: DiskOptions = DiskOptions { flush_bytes: 1 << 20, ..SMALL };
 const VALUES: [(u64, usize); 2] = [(16_000, 500), (800, 10_000)];
 
 #[test]
-fn what_was_deleted_gives_its_space_back_without_another_write() {
+fn deleted_data_is_reclaimed_without_another_write() {
     for (count, value_bytes) in VALUES {
         let dir = tempfile::tempdir().unwrap();
         let mut engine = Attended::inline(fresh(dir.path(), OPTIONS));
@@ -56,7 +56,7 @@ fn what_was_deleted_gives_its_space_back_without_another_write() {
 }
 
 #[test]
-fn what_was_written_over_gives_its_space_back_without_another_write() {
+fn overwritten_data_is_reclaimed_without_another_write() {
     for (count, value_bytes) in VALUES {
         let dir = tempfile::tempdir().unwrap();
         let mut engine = Attended::inline(fresh(dir.path(), OPTIONS));
@@ -91,7 +91,7 @@ fn a_view_keeps_its_own_files_and_no_others_and_they_go_with_it() {
 }
 
 #[test]
-fn what_was_deleted_before_a_crash_gives_its_space_back_after_it() {
+fn data_deleted_before_a_crash_is_reclaimed_after_it() {
     let dir = tempfile::tempdir().unwrap();
     let mut engine = Attended::inline(fresh(dir.path(), OPTIONS));
     let (count, value_bytes) = (800, 10_000);
@@ -113,7 +113,7 @@ fn what_was_deleted_before_a_crash_gives_its_space_back_after_it() {
 }
 
 #[test]
-fn a_little_that_is_written_at_times_costs_no_flush_each_time() {
+fn occasional_small_writes_do_not_each_cause_a_flush() {
     let dir = tempfile::tempdir().unwrap();
     let mut engine = Attended::inline(fresh(dir.path(), OPTIONS));
     fill(&mut engine, 800, 10_000);
