@@ -5,10 +5,10 @@
 /// because it reveals whether a key exists.
 pub const HEADERS: [(&str, &str); 4] = [
     ("x-content-type-options", "nosniff"),
-    // Images, scripts, styles and `fetch`.
+    // Protects against loads as an image, script or style, and against `fetch`.
     ("cross-origin-resource-policy", "same-origin"),
-    // Frames and `<object>`, to which the policy above does not apply.
+    // Protects against frames and `<object>`, to which the policy above does not apply.
     ("content-security-policy", "default-src 'none'; frame-ancestors 'none'"),
-    // Windows that a page opens.
+    // Protects against windows that another page opens.
     ("cross-origin-opener-policy", "same-origin"),
 ];

@@ -253,7 +253,7 @@ pub fn replace_file(disk: &dyn Disk, path: &Path, bytes: &[u8]) -> io::Result<()
         disk.remove(temporary)?;
     }
     let file = disk.open(temporary, OpenMode::CreateNew)?;
-    // So that later writes to the file can't fail for lack of space.
+    // Allocate the space first, so that later writes to the file can't fail on a full disk.
     file.allocate(bytes.len() as u64)?;
     file.write_at(&[io::IoSlice::new(bytes)], 0)?;
     file.sync_all()?;

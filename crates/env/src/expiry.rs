@@ -5,7 +5,8 @@ use std::fmt;
 use crate::calendar;
 
 const DAY_S: i64 = 24 * 60 * 60;
-/// Long enough for a holiday. Programs that renew certificates of 90 days do so earlier.
+/// How long before its expiry a certificate is due for renewal. This covers a holiday, and
+/// automatic renewal of 90-day certificates happens earlier.
 const SOON_S: i64 = 14 * DAY_S;
 
 /// A certificate's expiry time, relative to a given current time.

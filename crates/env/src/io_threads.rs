@@ -45,7 +45,8 @@ pub struct IoThreads {
 
 #[derive(Debug)]
 struct IoThread {
-    /// Each is for an open connection, and those are limited.
+    /// Sends new connections to the thread. The channel is unbounded because open connections are
+    /// limited.
     pumps: mpsc::UnboundedSender<Pump>,
     to_thread: Arc<Wakers>,
     to_loop: Arc<Wakers>,

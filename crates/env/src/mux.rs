@@ -27,8 +27,8 @@ pub const PEER_MAGIC: [u8; 8] = *b"\xf5QUORATE";
 /// The first byte from a client that wants to use TLS: the type of a handshake record.
 pub const TLS_HANDSHAKE: u8 = 0x16;
 
-/// How long a line may be that starts like an HTTP request. A longer one counts as HTTP, and the
-/// HTTP server answers that the URI is too long.
+/// The length limit for a first line that starts like an HTTP request. A longer line counts as
+/// HTTP, and the HTTP server responds that the URI is too long.
 const FIRST_LINE_BYTES_MAX: usize = 8 * 1024;
 
 /// The first line from a client of HTTP/2.
@@ -70,8 +70,8 @@ pub fn decide(first: &[u8]) -> Option<Protocol> {
     if !has_method && !has_word_and_path(first) {
         return Some(Protocol::Resp);
     }
-    // Looks at no more than this, however much has arrived: the answer must not depend on how the
-    // network has split the bytes.
+    // Examine at most this many bytes, so that the result does not depend on how the network has
+    // split the data.
     let seen = first.get(..FIRST_LINE_BYTES_MAX).unwrap_or(first);
     match seen.iter().position(|byte| *byte == b'\n') {
         Some(end) if is_request_line(seen.get(..end).unwrap_or_default()) => Some(Protocol::Http),
@@ -87,7 +87,8 @@ fn is_http2(first: &[u8]) -> Option<bool> {
     (!is_undecided).then(|| first.starts_with(HTTP2_LINE))
 }
 
-/// True for `put /x` and `PURGE /x`, as far as they have arrived.
+/// Returns true if `first` starts with a word and a path, such as `PURGE /x`, or is a prefix of
+/// that.
 fn has_word_and_path(first: &[u8]) -> bool {
     let word = first.iter().take_while(|byte| byte.is_ascii_alphabetic()).count();
     let rest = first.get(word..).unwrap_or_default();
@@ -103,7 +104,7 @@ fn is_request_line(line: &[u8]) -> bool {
     minor.is_some_and(|minor| matches!(minor, [b'0'..=b'9'])) && words.count() >= 2
 }
 
-/// A connection whose first bytes were already read. Readers get them first.
+/// A connection whose first bytes were already consumed, and are replayed to its reader.
 struct Replayed {
     first: Vec<u8>,
     at: usize,
@@ -167,7 +168,7 @@ pub async fn detect(mut stream: Box<dyn Stream>, only: Option<Protocol>) -> io::
             if first.is_empty() {
                 return Err(io::ErrorKind::UnexpectedEof.into());
             }
-            // Whatever it was, the Redis decoder will say what is wrong with it.
+            // The input ended before a decision, so let the protocol's decoder report the error.
             break only.unwrap_or(Protocol::Resp);
         }
         let decided = match only {

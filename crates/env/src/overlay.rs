@@ -20,14 +20,14 @@ pub struct Overlay {
 
 #[derive(Default)]
 struct Changes {
-    /// `None`: removed.
+    /// The changed files by path. A removed file has the value `None`.
     files: BTreeMap<PathBuf, Option<Content>>,
     dirs: BTreeSet<PathBuf>,
 }
 
 struct OverlayFile(Content);
 
-/// A lock on a directory to which nobody could write.
+/// A placeholder lock for a directory that can have no writer.
 struct NoLock;
 
 impl DirLock for NoLock {}
@@ -135,9 +135,9 @@ impl Disk for Overlay {
         self.exists_now(&locked(&self.changed), path)
     }
 
-    /// Takes the lock of the disk below, because nobody may write there while we read. If the lock
-    /// file does not exist, nobody has ever written there, and it is not created. If the device is
-    /// read-only, there can be no writers.
+    /// Locks the underlying disk, because no process may write there during the inspection. A
+    /// missing lock file means that the directory was never written, and the file is not created. A
+    /// read-only device can have no writers.
     fn lock(&self, path: &Path) -> io::Result<Box<dyn DirLock>> {
         if !self.below.exists(path)? {
             return Ok(Box::new(NoLock));

@@ -10,7 +10,7 @@ use std::path::Path;
 use crate::blocks::{BLOCK_BYTES, Blocks};
 use crate::disk::{Disk, DiskFile, OpenMode, read_file, replace_file};
 
-/// A rule, checked in an empty directory of its own.
+/// A conformance test, which runs in its own empty directory.
 type Duty = fn(&dyn Disk, &Path);
 
 /// Runs all conformance tests on `disk` under `dir`. The directory is created if it is missing, and

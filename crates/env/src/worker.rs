@@ -10,7 +10,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 
 use crate::tasks::{Lane, Tasks};
 
-/// Each unfinished job holds a large value that no other limit counts.
+/// The maximum number of unfinished jobs. Each holds a large value that no other limit counts.
 const JOBS_MAX: usize = 4;
 
 /// A protocol front-end's worker thread for large requests and replies. The thread starts when the
@@ -64,7 +64,7 @@ impl Worker {
         work: impl FnOnce() -> T + Send + 'static,
     ) -> Job<T> {
         let (sender, receiver) = oneshot::channel();
-        // If the connection has ended, the result is freed where it was made.
+        // If the connection has closed, the result is dropped on the thread that created it.
         let job = move || drop(sender.send(work()));
         match permit {
             None => job(),

@@ -13,19 +13,20 @@ use super::wakers::Wakers;
 use crate::net::Stream;
 use crate::tasks::Tasks;
 
-/// Input that is thrown away before the socket is closed, in full queues. Closing with unread bytes
-/// resets the connection, and the reset may overtake the last reply.
+/// The maximum input to discard before closing the socket, in multiples of the queue size. Closing
+/// with unread bytes resets the connection, and the reset may overtake the last reply.
 const DISCARDED_MAX: usize = 32;
 
 pub(super) struct Pump {
     stream: Box<dyn Stream>,
     queues: Arc<Queues>,
     to_loop: Arc<Wakers>,
-    /// The output that is being written, and how much of it the socket has.
+    /// The output that is being written. `sent` counts the bytes that the socket has accepted.
     output: Vec<u8>,
     sent: usize,
     is_shut_down: bool,
-    /// It has asked the executor once more whether the socket takes the last output.
+    /// True once the pump has yielded to the executor to see whether the socket accepts the final
+    /// output.
     has_waited: bool,
 }
 
@@ -42,15 +43,16 @@ impl Pump {
         }
     }
 
-    /// To be called on the I/O thread, first.
+    /// Registers the socket with the current I/O thread. Call this on that thread before polling.
     pub(super) fn arrive(&mut self) {
         if let Err(error) = self.stream.move_to_this_thread() {
             tracing::debug!(%error, "the loop goes on watching a socket of an I/O thread");
         }
     }
 
-    /// Ready when the protocol has dropped its side. Output that the socket does not take then is
-    /// lost, as is that of a protocol which gives up on a socket of its own.
+    /// Copies bytes until the protocol code drops its stream. Output that the socket does not
+    /// accept at that point is lost, just as when protocol code drops a socket that it owns
+    /// directly.
     pub(super) fn poll(&mut self, cx: &mut Context<'_>, tasks: &dyn Tasks) -> Poll<()> {
         let closing = {
             let mut state = self.queues.state();
@@ -59,7 +61,7 @@ impl Pump {
         };
         match self.poll_write(cx, closing) {
             Poll::Ready(Err(error)) => self.fail(error.kind()),
-            // A socket that has just come to this thread is not known to be writable yet.
+            // A socket that has just moved to this thread is not known to be writable yet.
             Poll::Pending if closing == Closing::Dropped && !self.has_waited => {
                 self.has_waited = true;
                 tasks.wake_later(cx.waker());
@@ -110,7 +112,7 @@ impl Pump {
         Poll::Ready(Ok(()))
     }
 
-    /// Reads until the socket has no more, or the queue is full.
+    /// Reads until the socket has no more data, or the input queue is full.
     fn read(&mut self, cx: &mut Context<'_>, buffer: &mut [MaybeUninit<u8>]) {
         let mut state = self.queues.state();
         while state.input_end.is_none() && state.input.len() < QUEUED_BYTES_MAX {
@@ -128,7 +130,8 @@ impl Pump {
         }
     }
 
-    /// Nothing can be written any more. The protocol learns it whatever it waits for.
+    /// Records a write failure, and wakes the protocol task whether it is waiting to read or to
+    /// write.
     fn fail(&mut self, error: io::ErrorKind) {
         (self.output, self.sent, self.is_shut_down) = (Vec::new(), 0, true);
         let mut state = self.queues.state();

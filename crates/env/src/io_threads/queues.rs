@@ -4,7 +4,8 @@ use std::io;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::task::Waker;
 
-/// The most bytes that wait in each direction. The pump may hold as much output again.
+/// The maximum bytes queued in each direction. The pump may hold the same amount of output in
+/// addition.
 pub(super) const QUEUED_BYTES_MAX: usize = 32 * 1024;
 /// A larger buffer is freed when it is empty, so that idle connections take little memory.
 const KEPT_BYTES_MAX: usize = 8 * 1024;
@@ -14,20 +15,21 @@ pub(super) struct Queues(Mutex<State>);
 
 #[derive(Debug, Default)]
 pub(super) struct State {
-    /// What the socket has given, and the protocol has not read.
+    /// The bytes read from the socket that the protocol code has not consumed yet.
     pub(super) input: Vec<u8>,
-    /// How the input has ended.
+    /// The end of input or the read error, once either has occurred.
     pub(super) input_end: Option<Result<(), io::ErrorKind>>,
-    /// What the protocol has written, and the pump has not taken.
+    /// The bytes written by the protocol code that the pump has not picked up yet.
     pub(super) output: Vec<u8>,
-    /// The pump has output that the socket has not taken.
+    /// True while the pump holds output that the socket has not accepted.
     pub(super) is_writing: bool,
     pub(super) output_error: Option<io::ErrorKind>,
     pub(super) closing: Closing,
-    /// The protocol's task, while it waits for input, and while it waits for the output to go.
+    /// The waker of the protocol task while it waits for input. `writer` is the equivalent for
+    /// output.
     pub(super) reader: Option<Waker>,
     pub(super) writer: Option<Waker>,
-    /// The pump, while it sleeps.
+    /// The waker of the pump task while it is idle.
     pub(super) pump: Option<Waker>,
 }
 
@@ -36,7 +38,7 @@ pub(super) struct State {
 pub(super) enum Closing {
     #[default]
     Open,
-    /// It writes no more, and all that it wrote has gone to the socket.
+    /// The protocol code has stopped writing, and the socket has accepted all output.
     ShutDown,
     Dropped,
 }
@@ -55,7 +57,7 @@ pub(super) fn clear(buffer: &mut Vec<u8>) {
     buffer.clear();
 }
 
-/// Has `waker` woken through `slot`.
+/// Stores `waker` in `slot`, unless the slot already wakes the same task.
 pub(super) fn register(slot: &mut Option<Waker>, waker: &Waker) {
     if !slot.as_ref().is_some_and(|known| known.will_wake(waker)) {
         *slot = Some(waker.clone());

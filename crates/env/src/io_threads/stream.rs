@@ -87,14 +87,14 @@ impl AsyncWrite for QueuedStream {
         Poll::Ready(Ok(taken.len()))
     }
 
-    /// As with a socket, what was written is on its way. To wait for it would wake the protocol a
-    /// second time for each reply.
+    /// Returns immediately, as a socket does. Waiting for the queued output would wake the protocol
+    /// task a second time for each reply.
     fn poll_flush(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
         Poll::Ready(self.queues.state().output_error.map_or(Ok(()), |error| Err(error.into())))
     }
 
-    /// Waits only while output is left. So a blocked client that has hung up is given up at once,
-    /// and no element is popped for it.
+    /// Waits only while output is pending. A blocked client that has disconnected is therefore
+    /// dropped immediately, and no element is popped for it.
     fn poll_shutdown(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         let mut state = self.queues.state();
         if let Some(error) = state.output_error {

@@ -10,22 +10,24 @@ use std::task::{Context, Poll, Waker};
 
 use crate::tasks::Tasks;
 
-/// The way from one thread to another.
+/// A one-way channel that passes batches of wakers from one thread to another.
 #[derive(Debug, Default)]
 pub(super) struct Wakers(Mutex<State>);
 
 #[derive(Debug, Default)]
 struct State {
-    /// At most two for each connection.
+    /// The wakers collected for the next batch, at most two per connection.
     gathered: Vec<Waker>,
-    /// The two tasks, while they sleep.
+    /// The waker of the sending task while it is idle. `receiver` is the equivalent for the
+    /// receiving task.
     sender: Option<Waker>,
     receiver: Option<Waker>,
     is_closed: bool,
 }
 
 impl Wakers {
-    /// Starts the tasks of the calling thread, for the wakers that it has `sent` and `received`.
+    /// Spawns the calling thread's tasks, which forward the wakers in `sent` and wake those in
+    /// `received`.
     pub(super) fn serve(tasks: &dyn Tasks, sent: Arc<Self>, received: Arc<Self>) {
         tasks.spawn(Box::pin(poll_fn(move |cx| sent.poll_send(cx))));
         let mut batch = Vec::new();

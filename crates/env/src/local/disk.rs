@@ -18,7 +18,7 @@ pub struct MemoryDisk {
 
 #[derive(Debug, Default)]
 struct Tree {
-    /// `None`: a directory.
+    /// The files and directories by path. A directory has the value `None`.
     entries: BTreeMap<PathBuf, Option<Shared>>,
     locked: Vec<PathBuf>,
 }
@@ -41,7 +41,7 @@ fn lock(tree: &Mutex<Tree>) -> MutexGuard<'_, Tree> {
     tree.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// The memory that the process may still use is not known, so this is just a large number.
+/// The reported free space. The memory still available is unknown, so this is just a large number.
 const FREE_BYTES: u64 = 1 << 40;
 
 impl Tree {

@@ -6,30 +6,31 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use crate::disk::{DiskFile, OpenMode};
 
-/// Bytes of a page. Preallocated segments cost nothing until they are written.
+/// The page size. Preallocated log segments use no memory until their pages are written.
 const PAGE_BYTES: u64 = 16 * 1024;
-/// The largest offset. No file of ours comes near it, and a wrong offset must not overflow.
+/// The maximum file size. No real file comes near it, and it keeps a wrong offset from overflowing.
 const FILE_BYTES_MAX: u64 = 1 << 48;
 
 /// The content of a file.
 #[derive(Debug, Default)]
 pub(super) struct Content {
     len: u64,
-    /// Pages by number; missing ones read as zeros. Bytes behind `len` are zero.
+    /// The pages by number. Missing pages, and bytes after `len`, are zeros.
     pages: BTreeMap<u64, Box<[u8]>>,
 }
 
 /// A file that several handles may have open.
 pub(super) type Shared = Arc<Mutex<Content>>;
 
-/// One handle.
+/// An open handle to an in-memory file.
 #[derive(Debug)]
 pub(super) struct MemoryFile {
     pub(super) content: Shared,
     pub(super) mode: OpenMode,
 }
 
-/// The part of a page that a range of a file touches: page, first byte within it, length.
+/// Splits a byte range of a file by page, into the page number, the offset in the page and the
+/// length.
 fn parts(offset: u64, len: usize) -> impl Iterator<Item = (u64, usize, usize)> {
     let (mut at, mut left) = (offset, len);
     std::iter::from_fn(move || {
@@ -91,7 +92,7 @@ impl Content {
 }
 
 impl MemoryFile {
-    /// If a job panicked, its thread has ended. What it has written until then stays, as on a disk.
+    /// Locks the content, and ignores poisoning: data written before a panic remains, as on a disk.
     fn content(&self) -> MutexGuard<'_, Content> {
         self.content.lock().unwrap_or_else(PoisonError::into_inner)
     }

@@ -27,7 +27,7 @@ pub struct Network {
 #[derive(Debug, Default)]
 pub(super) struct Wire {
     state: Mutex<State>,
-    /// Whether there is any cut, so that the common case needs no lock.
+    /// True if any partition exists, so that the common case needs no lock.
     has_cuts: AtomicBool,
 }
 
@@ -35,9 +35,9 @@ pub(super) struct Wire {
 struct State {
     /// The listeners, by address.
     backlogs: BTreeMap<String, mpsc::UnboundedSender<LocalStream>>,
-    /// Directions in which nothing arrives: (from, to).
+    /// The blocked directions, as pairs of the sending and the receiving host.
     cuts: BTreeSet<(String, String)>,
-    /// Tasks that wait until a cut is healed.
+    /// The tasks that wait for a partition to heal.
     waiting: Vec<Waker>,
     next_port: u16,
 }
@@ -47,7 +47,7 @@ impl Wire {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Pending while nothing can get from `from` to `to`.
+    /// Returns `Pending` while a partition blocks traffic from `from` to `to`.
     pub(super) fn poll_open(&self, cx: &mut Context<'_>, from: &str, to: &str) -> Poll<()> {
         if !self.has_cuts.load(Ordering::Acquire) {
             return Poll::Ready(());

@@ -13,7 +13,7 @@ use crate::net::Stream;
 /// How many bytes a writer may be ahead of the reader.
 const WINDOW_BYTES: usize = 64 * 1024;
 
-/// One end.
+/// One end of an in-process connection.
 #[derive(Debug)]
 pub(super) struct LocalStream {
     wire: Arc<Wire>,
@@ -54,7 +54,7 @@ impl AsyncRead for LocalStream {
         cx: &mut Context<'_>,
         buf: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        // The cut blocks only the reader. A writer first fills its window, as with TCP.
+        // A partition blocks only the reader. A writer first fills its window, as with TCP.
         ready!(self.wire.poll_open(cx, host(&self.there), host(&self.here)));
         Pin::new(&mut self.pipe).poll_read(cx, buf)
     }

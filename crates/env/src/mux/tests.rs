@@ -83,8 +83,7 @@ fn a_peer_is_known_by_its_magic_alone() {
     assert_eq!(decide(b"\xf5QO"), Some(Protocol::Resp));
 }
 
-/// A connection whose other side sends `pieces`, one per read, and then is silent for ever or hangs
-/// up.
+/// A connection whose peer sends `pieces`, one per read, and then either stays idle or disconnects.
 struct Scripted {
     pieces: VecDeque<Vec<u8>>,
     written: std::sync::Arc<std::sync::Mutex<Vec<u8>>>,

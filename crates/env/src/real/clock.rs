@@ -10,8 +10,8 @@ use crate::clock::{Clock, Mono, Sleep};
 /// One origin for the whole process, so that readings from two environments can be compared.
 static ORIGIN: LazyLock<Instant> = LazyLock::new(Instant::now);
 
-/// The clock that goes on while the machine sleeps. macOS has none with this name, but there the
-/// monotonic clock does it.
+/// The clock that keeps running while the host is suspended. macOS has no clock of this name, but
+/// its monotonic clock behaves that way.
 #[cfg(target_os = "linux")]
 const BOOTTIME: ClockId = ClockId::CLOCK_BOOTTIME;
 #[cfg(not(target_os = "linux"))]
@@ -22,7 +22,8 @@ fn since_1970() -> Duration {
     SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default()
 }
 
-/// Monotonic time since the process first asked for it. It stands still while the machine sleeps.
+/// The system clock. Its monotonic time starts at the process's first reading, and stops while the
+/// host is suspended.
 #[derive(Debug)]
 pub(super) struct RealClock;
 
@@ -32,7 +33,8 @@ impl Clock for RealClock {
     }
 
     fn boottime(&self) -> Mono {
-        // Through the C library, like the other two, so that a test can move all of them together.
+        // Read through the C library like the other two clocks, so that a test can shift them
+        // together.
         Mono(clock_gettime(BOOTTIME).expect("every supported system has this clock").into())
     }
 

@@ -24,8 +24,8 @@ pub(super) struct RealDisk<P>(PhantomData<P>);
 #[derive(Debug)]
 pub(super) struct RealFile<P> {
     file: File,
-    /// Whether the file bypasses the page cache. It stays so until the other kind of access comes,
-    /// because each switch takes two system calls.
+    /// True while the file is in direct I/O mode. The mode changes only when an access needs the
+    /// other mode, because each switch takes two system calls.
     is_direct: Cell<bool>,
     platform: PhantomData<P>,
 }
@@ -43,7 +43,7 @@ impl DirLock for RealLock {}
 const FILL_BLOCKS: usize = 128 * 1024 / BLOCK_BYTES;
 /// The unit in which the system counts the blocks of a file.
 const UNIT_BYTES: u64 = 512;
-/// Zeros that are written at once if blocks can't be reserved.
+/// The buffer of zeros that is written repeatedly if blocks can't be reserved.
 const ZEROS: &[u8] = &[0; 64 * 1024];
 
 impl<P: Platform> DiskFile for RealFile<P> {
@@ -69,7 +69,7 @@ impl<P: Platform> DiskFile for RealFile<P> {
 
     fn write_blocks(&self, blocks: &Blocks, offset: u64) -> io::Result<()> {
         match self.write_directly(blocks, offset) {
-            // Some file systems can't do this, and some of them report it only at the first write.
+            // Some file systems don't support direct I/O, and report that only at the first write.
             Err(error) if error.kind() == io::ErrorKind::InvalidInput => {
                 self.write_at(&[IoSlice::new(blocks.filled())], offset)
             }
@@ -93,7 +93,7 @@ impl<P: Platform> DiskFile for RealFile<P> {
             Ok(()) => self.fill_past_the_cache(old, len),
             Err(Errno::OPNOTSUPP | Errno::NOSYS) => self.fill(old, len),
             Err(error) => {
-                // Some file systems keep the part that did fit.
+                // Some file systems keep a partial allocation, so restore the old length.
                 if self.len()? != old {
                     self.file.set_len(old)?;
                 }
@@ -106,7 +106,7 @@ impl<P: Platform> DiskFile for RealFile<P> {
         P::disable_copy_on_write(&self.file);
         match P::reserve(&self.file, len) {
             Ok(()) => Ok(()),
-            // The zeros will take the space.
+            // Reservation is unsupported, so writing the zeros will allocate the space later.
             Err(Errno::OPNOTSUPP | Errno::NOSYS) => self.file.set_len(len),
             Err(error) => {
                 self.file.set_len(0)?;
@@ -187,7 +187,7 @@ impl<P: Platform> RealFile<P> {
             return self.fill(old, len);
         }
         match self.fill_blocks(start, end) {
-            // Some file systems can't do this, and some of them report it only at the first write.
+            // Some file systems don't support direct I/O, and report that only at the first write.
             Err(error) if error.kind() == io::ErrorKind::InvalidInput => self.fill(old, len),
             filled => {
                 let filled = filled.and_then(|()| self.fill(old, start));
@@ -242,8 +242,8 @@ impl<P: Platform> RealFile<P> {
     }
 }
 
-/// A used-up quota is treated as a full disk: there may be space again later, and written data is
-/// intact.
+/// Converts `error`, and treats an exceeded quota as a full disk: space may become available later,
+/// and written data is intact.
 fn failed(error: Errno) -> io::Error {
     match error {
         Errno::DQUOT => io::Error::new(io::ErrorKind::StorageFull, error),
@@ -251,8 +251,8 @@ fn failed(error: Errno) -> io::Error {
     }
 }
 
-/// Some file systems can't sync directories (shared folders of virtual machines). Then there is
-/// nothing to wait for, and nothing has failed.
+/// Syncs `dir`. Some file systems, such as shared folders of virtual machines, can't sync
+/// directories, which causes only a warning.
 fn sync_directory(dir: &Path) -> io::Result<()> {
     static TOLD: Once = Once::new();
     match File::open(dir)?.sync_all() {
@@ -275,7 +275,7 @@ fn parent(path: &Path) -> PathBuf {
     parent.unwrap_or(Path::new(".")).to_owned()
 }
 
-/// The data is not encrypted, so only its owner may read it.
+/// The mode of new files. The data is not encrypted, so only the owner may read it.
 const FILE_MODE: u32 = 0o600;
 const DIRECTORY_MODE: u32 = 0o700;
 

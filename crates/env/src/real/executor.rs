@@ -30,8 +30,8 @@ pub(super) fn run_on<F: Future>(runtime: LocalRuntime, work: F) -> F::Output {
     output.unwrap_or_else(|| unreachable!("the runtime polls the future until it completes"))
 }
 
-/// Not generic, so that tokio's scheduler loop is compiled once, at this crate's optimization level
-/// rather than at the caller's.
+/// Runs a type-erased future, so that tokio's scheduler loop is compiled once, at this crate's
+/// optimization level rather than at the caller's.
 #[inline(never)]
 fn run_erased(runtime: LocalRuntime, work: Pin<Box<dyn Future<Output = ()> + '_>>) {
     runtime.block_on(work);
@@ -95,7 +95,7 @@ mod tests {
             }));
         });
         started.recv().unwrap();
-        // If it waited, this would never return.
+        // If dropping waited for background work, this call would never return.
         drop(executor);
         drop(answer);
     }

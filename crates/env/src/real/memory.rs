@@ -34,12 +34,13 @@ fn available(root: &Path) -> Option<u64> {
     lowest_limit(root, &["memory.max", "memory.high"])
 }
 
-/// `files` names the limits that count in a cgroup of version 2.
+/// Returns the lower of the host's memory and the cgroup limit. `files` names the limits that apply
+/// in cgroup v2.
 fn lowest_limit(root: &Path, files: &[&str]) -> Option<u64> {
     [machine(root), cgroup(root, files)].into_iter().flatten().min()
 }
 
-/// `MemTotal:       16318480 kB`
+/// Reads the host's memory from a `/proc/meminfo` line such as `MemTotal: 16318480 kB`.
 fn machine(root: &Path) -> Option<u64> {
     let text = std::fs::read_to_string(root.join("proc/meminfo")).ok()?;
     let line = text.lines().find_map(|line| line.strip_prefix("MemTotal:"))?;

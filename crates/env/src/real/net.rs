@@ -24,7 +24,7 @@ const BACKLOG: u32 = 4096;
 /// macOS can reject an open file limit above this value even if the hard limit is unlimited.
 const OPEN_MAX: u64 = 10_240;
 
-/// After this many unanswered checks a connection is closed.
+/// The number of unanswered keepalive probes after which a connection is closed.
 const KEEP_ALIVE_QUESTIONS: u32 = 3;
 
 #[derive(Debug)]
@@ -119,7 +119,8 @@ fn bind(socket: TcpSocket, addr: std::net::SocketAddr) -> io::Result<TcpListener
 }
 
 impl RealStream {
-    /// Replies are written once per turn, so Nagle's algorithm would only delay them.
+    /// Wraps `stream` with `TCP_NODELAY`. Replies are already batched per event loop iteration, so
+    /// Nagle's algorithm would only delay them.
     pub(super) fn new(stream: TcpStream) -> io::Result<Self> {
         stream.set_nodelay(true)?;
         Ok(Self(stream))
@@ -185,7 +186,7 @@ impl Stream for RealStream {
 
     fn keep_alive(&self, idle: Option<Duration>) -> io::Result<()> {
         if let Some(idle) = idle {
-            // As in Redis: all checks together take as long as the silence before them.
+            // As in Redis, all probes together take as long as the idle time before them.
             let between = (idle / KEEP_ALIVE_QUESTIONS).max(Duration::from_secs(1));
             sockopt::set_tcp_keepidle(&self.0, idle)?;
             sockopt::set_tcp_keepintvl(&self.0, between)?;
@@ -194,7 +195,8 @@ impl Stream for RealStream {
         Ok(sockopt::set_socket_keepalive(&self.0, idle.is_some())?)
     }
 
-    /// A second descriptor of the socket replaces the first, so that a failure loses nothing.
+    /// Registers a duplicate of the descriptor before replacing the original, so that a failure
+    /// leaves the connection usable.
     fn move_to_this_thread(&mut self) -> io::Result<()> {
         self.0 = TcpStream::from_std(self.0.as_fd().try_clone_to_owned()?.into())?;
         Ok(())

@@ -1,7 +1,7 @@
 //! Removes a large file without stalling other writes to the device.
 //!
-//! On a volume that is mounted with `discard`, the device is told of all freed blocks at once, and
-//! other writes wait until it has dealt with them. So the file is truncated in steps first.
+//! On a volume mounted with `discard`, the device receives all freed blocks at once, and other
+//! writes wait until it has processed them. The file is therefore truncated in steps first.
 //!
 //! A removed file must remain intact for readers that still have it open. Each handle therefore
 //! holds a shared lock, and a file is truncated only if it can be locked exclusively.
@@ -14,8 +14,8 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 const STEP_BYTES: u64 = 512 * 1024;
-/// After a step, the device is left to others for this many times as long. Where freeing is quick,
-/// so is the rest.
+/// The pause after each truncation step, as a multiple of the step's duration. A device that frees
+/// blocks quickly thus gets short pauses.
 const REST_TIMES: u32 = 2;
 /// After this long, the remainder is freed at once: the caller has other work.
 const TIME_MAX: Duration = Duration::from_secs(1);
@@ -23,9 +23,10 @@ const TIME_MAX: Duration = Duration::from_secs(1);
 /// Keeps a file that was just opened from being truncated by [`remove_gently`].
 ///
 /// # Errors
-/// `NotFound` if it was removed meanwhile, because then it may be truncated already.
+/// Returns `NotFound` if the file was removed in the meantime, because it may already be truncated.
 pub(super) fn keep_whole(file: File, path: &Path) -> io::Result<File> {
-    // Where there are no locks, nothing is truncated. If a remover has the lock, the name is gone.
+    // Without lock support, files are never truncated. If a remover holds the lock, the file is
+    // already unlinked.
     file.try_lock_shared().unwrap_or_default();
     if file.metadata()?.nlink() == 0 && !fs::exists(path)? {
         return Err(io::ErrorKind::NotFound.into());
@@ -35,7 +36,7 @@ pub(super) fn keep_whole(file: File, path: &Path) -> io::Result<File> {
 
 pub(super) fn remove_gently(path: &Path) -> io::Result<()> {
     let file = File::options().write(true).open(path);
-    // Order matters: the name goes before the lock is taken, see `keep_whole`.
+    // Order matters: unlink the file before taking the lock, see `keep_whole`.
     fs::remove_file(path)?;
     if let Ok(file) = file
         && let Err(error) = truncate_in_steps(&file)
@@ -47,7 +48,8 @@ pub(super) fn remove_gently(path: &Path) -> io::Result<()> {
 
 fn truncate_in_steps(file: &File) -> io::Result<()> {
     let metadata = file.metadata()?;
-    // It lives on under another name: in a copy by `cp -al`, or as the target of a symbolic link.
+    // Do not truncate a file that is open elsewhere or has another name, such as a copy by `cp -al`
+    // or the target of a symbolic link.
     if metadata.nlink() > 0 || file.try_lock().is_err() {
         return Ok(());
     }
@@ -61,8 +63,8 @@ fn truncate_in_steps(file: &File) -> io::Result<()> {
     Ok(())
 }
 
-/// A step can seem to take hours, if the disk stalls or the machine is suspended. The log gets no
-/// new segment while its thread rests here.
+/// Returns the pause after a step. The pause is capped, because a stalled disk or a suspended host
+/// can make a step take hours, and the log gets no new segment while its thread pauses here.
 fn rest_after(step: Duration, so_far: Duration) -> Duration {
     (step * REST_TIMES).min(TIME_MAX.saturating_sub(so_far))
 }

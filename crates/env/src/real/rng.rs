@@ -7,8 +7,8 @@ use rand::{RngCore, SeedableRng};
 
 use crate::rng::Rng;
 
-/// Seeded once by the operating system. The lock costs little, because an entry needs only one
-/// number.
+/// A generator that the operating system seeds once. The lock is cheap, because a log entry needs
+/// only one number.
 #[derive(Debug)]
 pub(super) struct RealRng(Mutex<StdRng>);
 

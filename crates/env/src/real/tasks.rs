@@ -26,12 +26,12 @@ struct RealLane {
     thread: Option<JoinHandle<()>>,
 }
 
-/// A lane that starts a thread for each job.
+/// A worker that starts a new thread for each job.
 ///
-/// glibc caches the small chunks that a thread frees, also those of other threads' arenas. A list
-/// that begins in such a chunk stays in that arena, and holds its lock whenever it grows and is
-/// copied: with a million elements, that stops the other thread for tens of milliseconds. A new
-/// thread has no such chunks.
+/// glibc caches the small chunks that a thread frees, including chunks from other threads' arenas.
+/// A vector that starts in such a chunk stays in that arena, and holds the arena's lock whenever it
+/// grows and is copied. With a million elements, that blocks the other thread for tens of
+/// milliseconds. A new thread has no such chunks.
 #[derive(Debug)]
 struct GatheringLane(RealLane);
 
@@ -43,12 +43,13 @@ impl Lane for GatheringLane {
             thread::scope(|scope| {
                 let run = || job.take().into_iter().for_each(|job| job());
                 let started = thread::Builder::new().name(name).spawn_scoped(scope, run);
-                // Only an explicit join waits until the thread has given its arena back.
+                // Join explicitly, because only that waits until the thread has released its
+                // allocator arena.
                 if let Ok(Err(panic)) = started.map(ScopedJoinHandle::join) {
                     std::panic::resume_unwind(panic);
                 }
             });
-            // No thread could be started.
+            // If no thread could be started, run the job on this one.
             job.into_iter().for_each(|job| job());
         }));
     }
@@ -56,7 +57,7 @@ impl Lane for GatheringLane {
 
 impl Tasks for RealTasks {
     fn spawn(&self, task: Task) {
-        // The handle is dropped: a task ends by itself, or with the runtime.
+        // Detach the task, which runs until it completes or the runtime shuts down.
         drop(tokio::task::spawn_local(task));
     }
 
@@ -121,9 +122,9 @@ impl RealLane {
 impl Lane for RealLane {
     fn submit(&self, job: Job) {
         let sent = self.queue.as_ref().is_some_and(|queue| queue.send(job).is_ok());
-        // A job has panicked, and its thread has ended. Without this check, callers would wait for
-        // ever for later jobs. During another panic it is skipped, because a second panic would
-        // hide the first.
+        // A failed send means that a job panicked and ended the worker thread. Without this check,
+        // callers would wait forever for later jobs. The check is skipped during a panic, because a
+        // second panic would hide the first.
         assert!(sent || thread::panicking(), "the lane has ended: a job on it panicked");
     }
 
@@ -133,7 +134,7 @@ impl Lane for RealLane {
 }
 
 impl Drop for RealLane {
-    /// Waits until all submitted jobs are done, unless one of them is dropping the lane.
+    /// Waits for all submitted jobs, unless one of those jobs is dropping the worker.
     fn drop(&mut self) {
         drop(self.queue.take());
         let own = thread::current().id();

@@ -36,7 +36,7 @@ where
             Err(error) => return drop(failure.send(error)),
         };
         drop(failure);
-        // Files, locks and connections are closed with the tasks, before anybody hears of the end.
+        // Drop the tasks, with their files, locks and connections, before reporting completion.
         let output = run_on(runtime, async { main().await });
         drop(sender.send(output));
     };

@@ -13,11 +13,11 @@ const SYSTEM_AT: usize = 12;
 const USER_CHILDREN_AT: usize = 13;
 const SYSTEM_CHILDREN_AT: usize = 14;
 
-/// Finding this out takes several files of the control group.
+/// The number of available cores, cached because determining it reads several cgroup files.
 static CORES: LazyLock<usize> =
     LazyLock::new(|| std::thread::available_parallelism().map_or(1, usize::from));
 
-/// The present values.
+/// Reads the current resource usage of this process.
 pub(super) fn usage() -> Option<Usage> {
     let process_id = std::process::id();
     let all = read_to_string("/proc/self/stat").ok()?;
@@ -38,7 +38,8 @@ pub(super) fn usage() -> Option<Usage> {
         resident_bytes_peak: bytes(&status, "VmHWM:")?,
         machine_bytes: bytes(&machine, "MemTotal:")?,
         cores: *CORES,
-        // Listing the directory would take long with many connections. Older kernels say 0.
+        // Use the directory's size, because listing it is slow with many connections. Older kernels
+        // report 0.
         open_files: std::fs::metadata("/proc/self/fd").ok().map(|it| it.len()).filter(|it| *it > 0),
         open_files_max: rustix::process::getrlimit(rustix::process::Resource::Nofile).current,
     })
