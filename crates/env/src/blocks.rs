@@ -92,7 +92,7 @@ mod tests {
     }
 
     #[test]
-    fn padding_covers_what_stood_there_before() {
+    fn padding_overwrites_earlier_content() {
         let mut blocks = Blocks::new(1);
         blocks.push(&[7; BLOCK_BYTES]);
         blocks.clear();

@@ -221,7 +221,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_done_above_is_seen_above_and_not_below() {
+    fn changes_are_visible_in_the_overlay_but_not_on_the_underlying_disk() {
         let dir = tempfile::tempdir().unwrap();
         let at = |name: &str| dir.path().join(name);
         let below = real::env().disk;

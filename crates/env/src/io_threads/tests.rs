@@ -58,7 +58,7 @@ fn a_shutdown_without_output_does_not_wait_for_the_thread() {
 }
 
 #[test]
-fn what_was_written_before_a_drop_arrives() {
+fn data_written_before_a_drop_is_delivered() {
     with_connection(|_, threads, (mut server, mut client)| async move {
         server.write_all(b"goodbye").await.unwrap();
         drop(server);
@@ -70,7 +70,7 @@ fn what_was_written_before_a_drop_arrives() {
 }
 
 #[test]
-fn a_writer_that_waits_for_a_client_learns_that_it_has_gone() {
+fn a_blocked_writer_fails_when_the_client_disconnects() {
     with_connection(|env, threads, (mut server, mut client)| async move {
         env.tasks.spawn(Box::pin(async move {
             client.read_u8().await.unwrap();
@@ -82,7 +82,7 @@ fn a_writer_that_waits_for_a_client_learns_that_it_has_gone() {
 }
 
 #[test]
-fn the_end_of_the_threads_ends_their_connections() {
+fn stopping_the_threads_closes_their_connections() {
     with_connection(|_, threads, (mut server, mut client)| async move {
         drop(threads);
         assert!(server.read_u8().await.is_err());

@@ -72,7 +72,7 @@ fn a_connection_carries_bytes_both_ways_and_its_end() {
 }
 
 #[test]
-fn an_address_belongs_to_its_host_once_and_is_free_when_its_listener_goes() {
+fn only_its_host_can_bind_an_address_and_dropping_the_listener_frees_it() {
     run(async {
         let network = Network::new();
         let host = network.host("n1");
@@ -89,7 +89,7 @@ fn an_address_belongs_to_its_host_once_and_is_free_when_its_listener_goes() {
 }
 
 #[test]
-fn a_cut_holds_bytes_back_until_it_heals() {
+fn a_partition_delays_bytes_until_it_heals() {
     run(async {
         let network = Network::new();
         let (n1, n2) = (network.host("n1"), network.host("n2"));
@@ -116,7 +116,7 @@ fn a_cut_holds_bytes_back_until_it_heals() {
 }
 
 #[test]
-fn a_cut_wakes_its_readers_when_it_heals() {
+fn healing_a_partition_wakes_its_readers() {
     run(async {
         let network = Network::new();
         let (n1, n2) = (network.host("n1"), network.host("n2"));

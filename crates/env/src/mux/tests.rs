@@ -176,7 +176,7 @@ fn a_connection_that_ends_undecided_is_left_to_the_redis_decoder() {
 }
 
 #[test]
-fn a_sniffed_connection_writes_and_names_its_ends_as_before() {
+fn a_sniffed_connection_keeps_its_addresses_and_can_write() {
     block_on(async {
         let written = std::sync::Arc::default();
         let pieces = VecDeque::from([b"PING\r\n".to_vec()]);
@@ -217,7 +217,7 @@ fn beginnings() -> impl Strategy<Value = Vec<u8>> {
 
 proptest! {
     #[test]
-    fn what_was_decided_stays_whatever_follows(bytes in beginnings()) {
+    fn later_bytes_never_change_the_detected_protocol(bytes in beginnings()) {
         let decided = RefCell::new(None);
         // Skips the middle of a long line, where nothing is decided.
         for end in (0..=bytes.len()).filter(|end| *end < 100 || bytes.len() - end < 300) {
@@ -229,7 +229,7 @@ proptest! {
     }
 
     #[test]
-    fn the_answer_and_the_bytes_do_not_depend_on_how_they_arrive(
+    fn detection_and_replay_do_not_depend_on_how_the_bytes_are_split(
         bytes in beginnings(),
         cuts in proptest::collection::vec(any::<prop::sample::Index>(), 0..6),
         step in 1_usize..50,

@@ -84,7 +84,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn nobody_waits_for_a_lookup_that_hangs() {
+    fn dropping_the_executor_does_not_wait_for_a_hanging_lookup() {
         let (answer, hangs) = mpsc::channel::<()>();
         let (sender, started) = mpsc::channel();
         let executor = Executor::new().unwrap();

@@ -101,7 +101,7 @@ mod tests {
     const MEMINFO: (&str, &str) = ("proc/meminfo", "MemTotal:       16318480 kB\nMemFree:  1 kB\n");
 
     #[test]
-    fn without_a_cgroup_it_is_the_machines() {
+    fn without_a_cgroup_the_limit_is_the_host_memory() {
         assert_eq!(available(root(&[MEMINFO]).path()), Some(16_318_480 * 1024));
         assert_eq!(available(root(&[]).path()), None);
     }
@@ -153,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn a_limit_beyond_the_machine_is_none() {
+    fn a_limit_above_the_host_memory_is_ignored() {
         let root = root(&[
             MEMINFO,
             ("proc/self/cgroup", "9:memory:/\n"),

@@ -101,7 +101,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_stays_whole_for_who_has_it_open() {
+    fn a_file_that_is_still_open_is_not_truncated() {
         let (_dir, path) = large_file();
         let open = crate::real::env().disk.open(&path, OpenMode::Read).unwrap();
         remove_gently(&path).unwrap();
@@ -110,7 +110,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_stays_whole_under_its_other_names() {
+    fn a_file_with_another_name_is_not_truncated() {
         let (dir, path) = large_file();
         let (hard, symbolic) = (dir.path().join("hard"), dir.path().join("symbolic"));
         fs::hard_link(&path, &hard).unwrap();

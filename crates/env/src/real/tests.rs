@@ -28,7 +28,7 @@ fn the_real_disk_keeps_the_contract() {
 }
 
 #[test]
-fn a_full_device_says_so_and_keeps_the_length() {
+fn allocating_on_a_full_device_fails_and_keeps_the_length() {
     let dir = tempfile::tempdir().unwrap();
     let file = env().disk.open(&dir.path().join("file"), OpenMode::CreateNew).unwrap();
     file.write_at(&[IoSlice::new(b"head")], 0).unwrap();
@@ -61,7 +61,7 @@ fn a_directory_that_its_file_system_can_not_sync_is_no_failure() {
 
 #[test]
 #[cfg(target_os = "linux")]
-fn a_directory_in_memory_is_told_from_one_on_a_disk() {
+fn a_memory_backed_directory_is_distinguished_from_one_on_disk() {
     let disk = env().disk;
     assert!(disk.is_in_memory(std::path::Path::new("/dev/shm")));
     assert!(!disk.is_in_memory(std::path::Path::new("/proc")));
@@ -126,7 +126,7 @@ fn a_connection_carries_bytes_both_ways_and_its_end() {
 }
 
 #[test]
-fn a_task_with_much_to_do_lets_what_has_arrived_go_first() {
+fn a_busy_task_yields_to_tasks_with_ready_input() {
     run(async {
         let env = env();
         let mut listener = env.net.listen("127.0.0.1:0").unwrap();
@@ -158,7 +158,7 @@ fn a_task_with_much_to_do_lets_what_has_arrived_go_first() {
 }
 
 #[test]
-fn a_silent_client_is_asked_whether_it_is_still_there() {
+fn keepalive_is_enabled_for_idle_clients() {
     use rustix::net::sockopt;
     run(async {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -202,7 +202,7 @@ fn a_rejected_file_limit_falls_back_to_a_lower_one_but_never_decreases() {
 }
 
 #[test]
-fn an_address_that_is_none_is_an_error() {
+fn an_invalid_address_is_an_error() {
     run(async {
         assert!(env().net.listen("not an address").is_err());
         assert!(env().net.connect("127.0.0.1").await.is_err());
@@ -255,7 +255,7 @@ fn a_lane_dropped_by_its_own_job_does_not_wait_for_itself() {
 
 #[test]
 #[should_panic(expected = "the lane has ended")]
-fn a_lane_whose_job_panicked_takes_no_more() {
+fn submitting_to_a_lane_panics_after_a_job_has_panicked() {
     let lane = env().tasks.lane("test lane");
     let (log, logged) = mpsc::channel::<()>();
     lane.submit(Box::new(move || {

@@ -79,7 +79,7 @@ mod tests {
 
     #[test]
     #[cfg(target_os = "linux")]
-    fn what_this_process_uses_grows_as_it_works() {
+    fn reported_resource_usage_grows_as_the_process_works() {
         let before = usage().unwrap();
         assert_eq!(before.process_id, std::process::id());
         assert!(before.resident_bytes > 0 && before.resident_bytes <= before.resident_bytes_peak);
