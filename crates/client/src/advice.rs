@@ -4,7 +4,7 @@ use std::io;
 
 use crate::cause::{ConnectionFailure, NO_SERVER};
 
-/// Why a connection failed.
+/// Describes why a connection attempt failed.
 pub fn unreachable(error: &io::Error) -> String {
     match error.kind() {
         io::ErrorKind::ConnectionRefused => format!("{NO_SERVER} ({error})"),
@@ -12,7 +12,7 @@ pub fn unreachable(error: &io::Error) -> String {
     }
 }
 
-/// Adds the way out to the reason why no node has answered.
+/// Appends advice to `text`, the reason why no node responded.
 pub fn on_asking(text: String) -> String {
     if ConnectionFailure::NoServer.is_in(&text) {
         return text

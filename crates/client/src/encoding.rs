@@ -7,7 +7,7 @@ const MARK: &[u8] = b"\xef\xbb\xbf";
 /// The text in a file's `bytes`, without a byte-order mark.
 ///
 /// # Errors
-/// It is not UTF-8; the text tells what to do.
+/// The file is not UTF-8. The error text explains how to fix it.
 pub fn text(bytes: &[u8]) -> Result<&str, String> {
     if is_utf_16(bytes) {
         return Err("the file is encoded as UTF-16 (\"Unicode\"); save it as UTF-8".to_owned());
@@ -18,7 +18,7 @@ pub fn text(bytes: &[u8]) -> Result<&str, String> {
     })
 }
 
-/// Recognized by its byte-order mark, or by the zeros beside plain letters.
+/// Detects UTF-16 by its byte-order mark, or by the zero byte next to an ASCII character.
 fn is_utf_16(bytes: &[u8]) -> bool {
     matches!(bytes, [0xff, 0xfe, ..] | [0xfe, 0xff, ..] | [0, (1..), ..] | [(1..), 0, ..])
 }

@@ -7,16 +7,16 @@ use quorate_rdb::Quoted;
 
 const REFUSES: &str = "refuses";
 
-/// Whether and how a step can be tried again.
+/// An error, classified by whether and how the step can be retried.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Halt {
-    /// A connection broke, or a server can't serve at the moment: worth another attempt.
+    /// A connection broke, or a server is temporarily unavailable. A retry may succeed.
     Broken(String),
-    /// One value or command can't be taken. `--check` goes on to the next.
+    /// One value or command is unsupported. `--check` continues with the next.
     Unfit(String),
-    /// The same command goes on from here once the cause is gone.
+    /// The step failed. Running the same command again resumes from here once the cause is fixed.
     Failed(String),
-    /// What was copied can't become complete any more.
+    /// The partial copy can never be completed.
     Spoiled(String),
     /// Another thread has failed, and reports why.
     Elsewhere,
@@ -37,22 +37,22 @@ impl fmt::Display for Halt {
 }
 
 impl Halt {
-    /// True if another attempt is worth it.
+    /// Returns true if a retry may succeed.
     pub fn is_broken(&self) -> bool {
         matches!(self, Self::Broken(_))
     }
 
-    /// The server at `addr` has answered `command` with the error `text`.
+    /// Creates the error for a server at `addr` that replied to `command` with the error `text`.
     pub(crate) fn refusal(addr: &str, command: &str, text: &str) -> Self {
         Self::Failed(format!("{addr} {REFUSES} {command}: {text}"))
     }
 
-    /// True if a server has answered `command` with an error.
+    /// Returns true if this error is a server's error reply to `command`.
     pub fn is_refusal_of(&self, command: &str) -> bool {
         matches!(self, Self::Failed(text) if text.contains(&format!(" {REFUSES} {command}: ")))
     }
 
-    /// The same, with `place` in front of its text.
+    /// Prefixes the error's text with `place`.
     pub fn within(mut self, place: impl fmt::Display) -> Self {
         if let Self::Broken(text) | Self::Unfit(text) | Self::Failed(text) | Self::Spoiled(text) =
             &mut self

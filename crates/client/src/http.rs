@@ -16,11 +16,13 @@ pub use self::cluster::Cluster;
 pub use self::operation::{Done, Operation, RequestError, Response};
 use crate::{Login, Nodes, Visit, advice};
 
-/// A change of members needs a committed entry, or may wait for an election.
+/// The default request timeout. A membership change needs a committed entry, and may wait for an
+/// election.
 const PATIENCE: Duration = Duration::from_secs(40);
-/// Longer than a node waits for a leader before it says that it is not ready.
+/// The timeout for probing one of several nodes. It is longer than a node waits for a leader before
+/// reporting that it is not ready.
 const ONE_OF_SEVERAL: Duration = Duration::from_secs(5);
-/// The largest answer of `/v1/cluster`.
+/// The maximum size of a response from `/v1/cluster`.
 const ANSWER_BYTES_MAX: usize = 16 * 1024 * 1024;
 
 /// A node's address, and the password for it.
@@ -32,7 +34,7 @@ pub struct Server {
     pub login: Option<Login>,
 }
 
-/// A node's answer.
+/// An HTTP response from a node.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Answer {
     /// The status code.
@@ -42,10 +44,10 @@ pub struct Answer {
 }
 
 impl Answer {
-    /// The body.
+    /// Returns the body of a successful response.
     ///
     /// # Errors
-    /// It is not a success; the text gives the reason.
+    /// The status is not 2xx. The error text contains the reason.
     pub fn success(self) -> Result<Value, String> {
         if (200..300).contains(&self.status) {
             return Ok(self.body);
@@ -66,11 +68,11 @@ impl Answer {
 }
 
 impl Server {
-    /// The first of `addrs` that is ready, or else the first that answers. The request itself goes
-    /// to one node only, because a change must not be sent twice.
+    /// Selects the first of `addrs` that is ready, or else the first that responds. The request
+    /// itself goes to only one node, because a change must not be sent twice.
     ///
     /// # Errors
-    /// None of several answers; the text gives the reasons.
+    /// There are several addresses, and none responds. The error text contains the reasons.
     pub async fn first_of(
         env: &Env,
         addrs: &[String],
@@ -95,16 +97,16 @@ impl Server {
     /// Sends `METHOD /path`, with `body` if that is not null.
     ///
     /// # Errors
-    /// There is no answer, or it is not a success; the text gives the reason.
+    /// The node did not respond, or responded with an error. The error text contains the reason.
     pub async fn ask(&self, env: &Env, line: &str, body: &Value) -> Result<Value, String> {
         let response = self.call(env, &Operation::<Done>::new(line, body.clone())).await;
         response.map(|response| response.json).map_err(|error| error.to_string())
     }
 
-    /// As [`Server::ask`], without a time limit, and with whatever the node answers.
+    /// Like [`Server::ask`], but has no timeout, and returns the response whatever its status.
     ///
     /// # Errors
-    /// There is no answer; the text gives the reason.
+    /// The node did not respond. The error text contains the reason.
     pub async fn exchange(&self, env: &Env, line: &str, body: &Value) -> Result<Answer, String> {
         let stream = self.send(env, &format!("{line} HTTP/1.1"), body).await?;
         let mut bytes = Vec::new();
@@ -113,7 +115,8 @@ impl Server {
         read(&bytes)
     }
 
-    /// Sends a request whose first line is `line`. Returns the connection, for the answer.
+    /// Sends a request whose first line is `line`, and returns the connection for reading the
+    /// response.
     ///
     /// # Errors
     /// The node can't be reached; the text gives the reason.
@@ -145,10 +148,10 @@ impl Server {
     }
 }
 
-/// The answer in `bytes`.
+/// Parses `bytes` as an HTTP response.
 ///
 /// # Errors
-/// They are none; the text says what to do.
+/// The bytes are empty or not HTTP. The error text contains the reason.
 pub fn read(bytes: &[u8]) -> Result<Answer, String> {
     if bytes.is_empty() {
         return Err("the server closed the connection without sending an HTTP response".to_owned());
@@ -159,7 +162,7 @@ pub fn read(bytes: &[u8]) -> Result<Answer, String> {
     })
 }
 
-/// Reads an answer, whose body has a given length or ends with the connection.
+/// Parses a response whose body either has a declared length or ends with the connection.
 fn parse(bytes: &[u8]) -> Option<Answer> {
     let end = bytes.windows(4).position(|four| four == b"\r\n\r\n")?;
     let head = std::str::from_utf8(bytes.get(..end)?).ok()?;
@@ -186,7 +189,7 @@ fn parse(bytes: &[u8]) -> Option<Answer> {
     Some(Answer { status, body })
 }
 
-/// A name as part of a path.
+/// Percent-encodes `text` for use as a segment of a URL path.
 pub fn segment(text: &str) -> String {
     percent_encoded(text.as_bytes())
 }

@@ -2,12 +2,12 @@
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 
-/// `Debug` leaves the password out.
+/// A user name and password. The `Debug` output omits the password.
 #[derive(Clone)]
 pub struct Login {
     /// `default` unless another user is named.
     pub user: String,
-    /// The password, as its file has it.
+    /// The password, as read from the password file.
     pub password: String,
 }
 
@@ -18,7 +18,7 @@ impl std::fmt::Debug for Login {
 }
 
 impl Login {
-    /// Its line in the head of an HTTP request.
+    /// Returns the `Authorization` header line for an HTTP request.
     pub fn header(&self) -> String {
         let credentials = BASE64_STANDARD.encode(format!("{}:{}", self.user, self.password));
         format!("Authorization: Basic {credentials}\r\n")

@@ -13,7 +13,7 @@ use quorate_resp::Value;
 use crate::Login;
 use crate::report::{self, Member, Opened, PATIENCE, Report, next_of};
 
-/// For a member that the cluster does not hear from either.
+/// The request timeout for a member that the cluster already considers unreachable.
 const SHORT_PATIENCE: Duration = Duration::from_millis(500);
 
 /// The members of a cluster, by name, and the connections to them.
@@ -21,36 +21,37 @@ const SHORT_PATIENCE: Duration = Duration::from_millis(500);
 pub struct Members {
     env: Env,
     login: Option<Login>,
-    /// That of the node which has named them.
+    /// The report of the node that provided the member list.
     report: Report,
     all: Vec<(Member, Option<Opened>)>,
 }
 
-/// What has come of asking one member.
+/// The result of querying one member.
 #[derive(Clone, Debug)]
 pub struct Asked {
-    /// Its name.
+    /// The member's name.
     pub id: String,
-    /// The address that it advertises.
+    /// The member's advertised address.
     pub addr: String,
-    /// Its answer, or why there is none.
+    /// The member's response, or the reason why the query failed.
     pub answer: Result<Answer, String>,
 }
 
-/// The answer of a member.
+/// A member's response.
 #[derive(Clone, Debug)]
 pub struct Answer {
-    /// What it has reported about itself when the connection was opened.
+    /// The member's report about itself, from when the connection was opened.
     pub report: Report,
-    /// One for each command, in RESP2. Errors are values.
+    /// One RESP2 reply per command. Error replies are included as values.
     pub replies: Vec<Value>,
 }
 
 impl Members {
-    /// Asks one of `addrs` for the members. A node that is in no cluster counts as the only one.
+    /// Fetches the member list from one of `addrs`. A node outside any cluster counts as the only
+    /// member.
     ///
     /// # Errors
-    /// None can be reached; the text gives the reasons.
+    /// No node is reachable. The error text contains the reasons.
     pub async fn find(env: &Env, addrs: &[String], login: Option<&Login>) -> Result<Self, String> {
         let (addr, opened) = report::open_first(env, addrs, login).await?;
         let report = opened.report.clone();
@@ -69,15 +70,15 @@ impl Members {
         Ok(Self { env: env.clone(), login: login.cloned(), report, all })
     }
 
-    /// The report of the node that has named the members.
+    /// Returns the report of the node that provided the member list.
     pub fn report(&self) -> &Report {
         &self.report
     }
 
-    /// From now on, only the member with this name or address is asked.
+    /// Restricts later queries to the member with this name or address.
     ///
     /// # Errors
-    /// There is none; the text names the members.
+    /// No member matches. The error text lists the members.
     pub fn keep_only(&mut self, name: &str) -> Result<(), String> {
         let is_it = |member: &Member| member.id == name || member.addr == name;
         if !self.all.iter().any(|(member, _)| is_it(member)) {
@@ -91,7 +92,7 @@ impl Members {
         Ok(())
     }
 
-    /// Sends `commands` to each member, once. The answers are in the order of the names.
+    /// Sends `commands` once to each member. The results are sorted by member name.
     pub async fn ask(&mut self, commands: &[&[&str]]) -> Vec<Asked> {
         let Self { env, login, report, all } = self;
         let way_in = WayIn { env, login: login.as_ref(), cluster: &report.cluster };
@@ -133,7 +134,8 @@ impl WayIn<'_> {
         Ok(opened)
     }
 
-    /// A connection that has failed is not kept: a late reply would be taken for the next one.
+    /// Sends `commands` to one member. A failed connection is discarded, because a late reply would
+    /// be mistaken for the next reply.
     async fn ask(
         self,
         member: &Member,

@@ -5,14 +5,14 @@ use std::cell::Cell;
 use std::pin::pin;
 use std::task::{Context, Poll, Waker};
 
-/// What has come of asking one node.
+/// The result of trying one node.
 #[derive(Debug)]
 pub enum Visit<T> {
-    /// No other node is asked.
+    /// The final result. No other node is tried.
     Done(T),
-    /// The node answers, but has no majority. Its answer counts if no other node does better.
+    /// The node responded, but has no majority. This result is used if no other node does better.
     Weak(T),
-    /// Why there is no answer. The request must be safe to repeat on the next node.
+    /// The attempt failed for this reason. The request must be safe to repeat on the next node.
     Failed(String),
 }
 
@@ -22,16 +22,16 @@ impl<T> From<Result<T, String>> for Visit<T> {
     }
 }
 
-/// Addresses, of which one is in use. A command stays with it until it fails.
+/// A list of node addresses. A command keeps using the current node until that node fails.
 #[derive(Clone, Debug)]
 pub struct Nodes {
     addrs: Vec<String>,
-    /// How often a node was left.
+    /// The number of failovers so far.
     changes: Cell<usize>,
 }
 
 impl Nodes {
-    /// The first of `addrs` is in use.
+    /// Creates the list, with the first of `addrs` as the current node.
     pub fn new(addrs: Vec<String>) -> Self {
         Self { addrs, changes: Cell::new(0) }
     }
@@ -41,12 +41,12 @@ impl Nodes {
         &self.addrs
     }
 
-    /// How often a node was left so far.
+    /// Returns the number of failovers so far.
     pub fn changes(&self) -> usize {
         self.changes.get()
     }
 
-    /// The node in use after so many changes.
+    /// Returns the address of the node that is current after `changes` failovers.
     pub fn after(&self, changes: usize) -> &str {
         self.addrs.get(changes % self.addrs.len().max(1)).map_or("", String::as_str)
     }
@@ -56,12 +56,13 @@ impl Nodes {
         self.after(self.changes())
     }
 
-    /// Leaves the node that was in use after so many changes, unless another request has left it.
+    /// Fails over from the node that was current after `changes` failovers, unless another request
+    /// has already done so.
     pub fn leave(&self, changes: usize) {
         self.changes.set(self.changes().max(changes + 1));
     }
 
-    /// Adds an address that a node has named. The node in use stays.
+    /// Adds an address learned from a node, without changing the current node.
     pub(crate) fn add(&mut self, addr: String) {
         if !self.addrs.contains(&addr) {
             self.changes.set(self.changes() % self.addrs.len().max(1));
@@ -69,10 +70,10 @@ impl Nodes {
         }
     }
 
-    /// Visits each node at most once, beginning with the one in use.
+    /// Calls `visit` at most once for each node, starting with the current node.
     ///
     /// # Errors
-    /// None has answered. The text has all their reasons.
+    /// No node responded. The error text contains the reason for each node.
     pub async fn on_any<T>(
         &self,
         mut visit: impl AsyncFnMut(&str) -> Visit<T>,
@@ -90,10 +91,10 @@ impl Nodes {
         weak.ok_or_else(|| failures.join("; "))
     }
 
-    /// [`Nodes::on_any`] for a visit that blocks.
+    /// Like [`Nodes::on_any`], for a blocking `visit`.
     ///
     /// # Errors
-    /// None has answered.
+    /// No node responded.
     pub fn on_any_blocking<T>(&self, mut visit: impl FnMut(&str) -> Visit<T>) -> Result<T, String> {
         let visits = pin!(self.on_any(async |addr| visit(addr)));
         match visits.poll(&mut Context::from_waker(Waker::noop())) {
@@ -111,7 +112,8 @@ mod tests {
         Nodes::new(["a", "b", "c"].map(str::to_owned).into())
     }
 
-    /// Asks nodes that are `done`, `weak`, or else down.
+    /// Simulates a request. Nodes in `done` succeed, nodes in `weak` have no majority, and the rest
+    /// are down.
     fn ask(nodes: &Nodes, done: &str, weak: &str) -> Result<String, String> {
         nodes.on_any_blocking(|addr| match addr.to_owned() {
             addr if done.contains(&addr) => Visit::Done(addr),

@@ -7,17 +7,17 @@ use std::time::{Duration, Instant};
 /// How often the line is updated.
 const EVERY: Duration = Duration::from_millis(200);
 const MIB: u64 = 1 << 20;
-/// Goes to the beginning of the line and clears it.
+/// The terminal sequence that moves the cursor to the start of the line and clears the line.
 pub const CLEAR: &str = "\r\x1b[K";
 
-/// Tells the user something, on standard error.
+/// Prints a message to standard error, and clears any progress line first.
 pub fn say(text: &str) {
     let clear = if is_shown() { CLEAR } else { "" };
-    // If standard error is closed, there is no other place for the message.
+    // Ignore errors, because there is nowhere else to print the message.
     drop(writeln!(std::io::stderr(), "{clear}{text}"));
 }
 
-/// What is counted.
+/// The unit in which progress is counted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Unit {
     /// Bytes, shown as MiB.
@@ -30,7 +30,7 @@ pub enum Unit {
     Keys,
 }
 
-/// One line on standard error, which is updated again and again, and removed at the end.
+/// A progress line on standard error, which is updated in place and removed at the end.
 #[derive(Debug)]
 pub struct Progress {
     shown_at: Option<Instant>,
@@ -44,7 +44,7 @@ impl Default for Progress {
 }
 
 impl Progress {
-    /// Shows nothing yet.
+    /// Creates a progress line that is not displayed yet.
     pub fn new() -> Self {
         Self { shown_at: None, is_terminal: is_shown() }
     }
@@ -54,7 +54,7 @@ impl Progress {
         self.show_with(|| line(what, unit, done, total));
     }
 
-    /// Shows any line, which is made only if it is time for one.
+    /// Shows the text that `line` returns. `line` is called only if an update is due.
     pub fn show_with(&mut self, line: impl FnOnce() -> String) {
         let recently = self.shown_at.is_some_and(|at| at.elapsed() < EVERY);
         if !self.is_terminal || recently {
@@ -65,12 +65,12 @@ impl Progress {
     }
 }
 
-/// True when there is a terminal.
+/// Returns true if standard error is a terminal, so that progress is displayed.
 pub fn is_shown() -> bool {
     std::io::stderr().is_terminal()
 }
 
-/// A bar if `total` is known, and the figures.
+/// Formats a progress line with the counts, and with a bar if `total` is known.
 pub fn line(what: &str, unit: Unit, done: u64, total: Option<u64>) -> String {
     let (divisor, unit) = match unit {
         Unit::Bytes => (MIB, "MiB"),
@@ -97,7 +97,7 @@ impl Drop for Progress {
     }
 }
 
-/// If standard error is closed, there is no other place for the message.
+/// Writes `text` to standard error. Errors are ignored, because there is nowhere to report them.
 fn draw(text: &str) {
     let mut stderr = std::io::stderr().lock();
     drop(stderr.write_all(text.as_bytes()).and_then(|()| stderr.flush()));

@@ -14,9 +14,9 @@ pub use self::cluster::{Cluster, Greeting, unexpected};
 /// Why a command has no reply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Unanswered {
-    /// It was never sent.
+    /// The command was never sent.
     NotSent,
-    /// It may have taken effect.
+    /// The command may have taken effect.
     Unknown,
 }
 

@@ -17,21 +17,21 @@ use crate::{Login, advice};
 /// A node that needs longer than this to connect or to answer counts as unreachable.
 pub const PATIENCE: Duration = Duration::from_secs(3);
 
-/// The next address is tried when the one before it has been silent for this long.
+/// How long to wait for a node's response before also trying the next address.
 const HEAD_START: Duration = Duration::from_millis(500);
 
-/// A connection that has logged in, and what its node has reported on it.
+/// An authenticated connection, and the report that its node returned.
 #[derive(Debug)]
 pub(crate) struct Opened {
     pub(crate) client: Client,
     pub(crate) report: Report,
 }
 
-/// The report of the first of `addrs` that knows a leader and serves, or else of the first that
-/// answers; and that address.
+/// Returns the address and report of the first of `addrs` that knows a leader and serves clients,
+/// or else of the first that responds.
 ///
 /// # Errors
-/// None can be reached; the text gives the reasons.
+/// No node is reachable. The error text contains the reasons.
 pub async fn of_first(
     env: &Env,
     addrs: &[String],
@@ -40,7 +40,7 @@ pub async fn of_first(
     open_first(env, addrs, login).await.map(|(addr, opened)| (addr, opened.report))
 }
 
-/// As [`of_first`], with the connection.
+/// Like [`of_first`], and also returns the connection.
 pub(crate) async fn open_first(
     env: &Env,
     addrs: &[String],
@@ -64,7 +64,7 @@ pub(crate) async fn open_first(
     weak.into_values().next().ok_or_else(|| Vec::from_iter(failures.into_values()).join("; "))
 }
 
-/// Runs all `futures` until one is done, and takes that one out.
+/// Polls all `futures` until one completes, removes that future, and returns its output.
 pub async fn next_of<F: Future>(futures: &mut Vec<Pin<Box<F>>>) -> F::Output {
     let (at, output) = poll_fn(|cx| {
         let done = futures.iter_mut().enumerate().find_map(|(at, it)| match it.as_mut().poll(cx) {
@@ -78,10 +78,10 @@ pub async fn next_of<F: Future>(futures: &mut Vec<Pin<Box<F>>>) -> F::Output {
     output
 }
 
-/// Asks the node at `addr`.
+/// Fetches the report of the node at `addr`.
 ///
 /// # Errors
-/// It can't be reached; the text gives the reason.
+/// The node is unreachable. The error text contains the reason.
 pub async fn ask(
     env: &Env,
     addr: &str,
@@ -91,7 +91,7 @@ pub async fn ask(
     open(env, addr, login, patience).await.map(|opened| opened.report)
 }
 
-/// As [`ask`], with the connection.
+/// Like [`ask`], and also returns the connection.
 pub(crate) async fn open(
     env: &Env,
     addr: &str,
@@ -107,7 +107,7 @@ pub(crate) async fn open(
 
 /// Why there is no report.
 enum Unanswered {
-    /// The port may be one for HTTP clients only.
+    /// The Redis request failed, possibly because the port serves only HTTP.
     NoRedis(String),
     Other(String),
 }
@@ -118,7 +118,8 @@ async fn exchange(env: &Env, addr: &str, login: Option<&Login>) -> Result<Opened
         Err(Unanswered::Other(text)) => return Err(text),
         Err(Unanswered::NoRedis(text)) => text,
     };
-    // The other commands need the port for HTTP clients, so that one must do for all of them.
+    // Fall back to HTTP. Other commands need the HTTP port, so that port must work for all
+    // commands.
     let server = Server { addr: addr.to_owned(), login: login.cloned() };
     let Ok(answer) = server.exchange(env, "GET /v1/node", &serde_json::Value::Null).await else {
         return Err(text);

@@ -5,12 +5,12 @@ use std::fmt::Write as _;
 
 use quorate_resp::Value;
 
-/// True for a letter that is shown as it is. The others move the cursor, or reorder the line.
+/// Returns true if `letter` is safe to print. Other characters move the cursor or reorder the line.
 fn is_harmless(letter: char) -> bool {
     !letter.is_control() && !matches!(letter, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
 }
 
-/// `bytes`, with escapes for the letters that are not `kept`.
+/// Formats `bytes`, and escapes each character for which `kept` returns false.
 fn escaped(bytes: &[u8], kept: impl Fn(char) -> bool) -> String {
     let mut shown = String::new();
     let hex = |shown: &mut String, bytes: &[u8]| {
@@ -29,24 +29,24 @@ fn escaped(bytes: &[u8], kept: impl Fn(char) -> bool) -> String {
     shown
 }
 
-/// In quotes, as an inline command takes it.
+/// Quotes and escapes `bytes` in the syntax of an inline Redis command.
 fn quoted(bytes: &[u8]) -> String {
     format!("\"{}\"", escaped(bytes, |letter| is_harmless(letter) && !"\"\\".contains(letter)))
 }
 
-/// The same, but a simple word has no quotes.
+/// Quotes and escapes `bytes` for an inline Redis command, unless they form a simple word.
 pub fn plain(bytes: &[u8]) -> String {
     let is_simple = |letter| is_harmless(letter) && !" \"'".contains(letter);
     let word = str::from_utf8(bytes).ok().filter(|it| !it.is_empty() && it.chars().all(is_simple));
     word.map_or_else(|| quoted(bytes), str::to_owned)
 }
 
-/// A text, with its lines.
+/// Escapes the control characters in `bytes`, except newlines and tabs.
 pub fn text(bytes: &[u8]) -> String {
     escaped(bytes, |letter| is_harmless(letter) || "\n\t".contains(letter))
 }
 
-/// A text as one word for a shell.
+/// Quotes `word` as a single shell argument, if necessary.
 pub fn for_shell(word: impl AsRef<[u8]>) -> String {
     let is_plain = |letter: char| letter.is_alphanumeric() || "-_./:,=@%+".contains(letter);
     match text(word.as_ref()) {
@@ -55,7 +55,7 @@ pub fn for_shell(word: impl AsRef<[u8]>) -> String {
     }
 }
 
-/// A reply, much as redis-cli shows it. Its later lines begin with `indent` spaces.
+/// Formats a reply much as redis-cli does. Lines after the first are indented by `indent` spaces.
 pub fn reply(value: &Value, indent: usize) -> String {
     let list = |count: usize, mark: char, item: &dyn Fn(usize, usize) -> String| {
         let width = count.to_string().len();

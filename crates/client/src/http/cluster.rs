@@ -8,14 +8,14 @@ use serde_json::Value;
 use super::{Answer, Server};
 use crate::{Login, Nodes};
 
-/// The nodes of a cluster, and the way into them.
+/// The nodes of a cluster, with the network and credentials for reaching them.
 #[derive(Debug)]
 pub struct Cluster {
     /// The network, which may have TLS, and the clock.
     pub env: Env,
-    /// The nodes, of which one is in use.
+    /// The node addresses, one of which is in use.
     pub nodes: Nodes,
-    /// The login for all of them.
+    /// The credentials, which apply to all nodes.
     pub login: Option<Login>,
 }
 
@@ -42,20 +42,20 @@ impl Cluster {
         Err(format!("{addr}: {why}"))
     }
 
-    /// Asks the node in use.
+    /// Sends a request to the current node.
     ///
     /// # Errors
-    /// It can't serve the request within `limit`, and is left.
+    /// The node can't serve the request within `limit`. Later requests then use the next node.
     pub async fn ask(&self, line: &str, body: &Value, limit: Duration) -> Result<Answer, String> {
         let changes = self.nodes.changes();
         let answer = self.ask_at(self.nodes.after(changes), line, body, limit).await;
         answer.inspect_err(|_| self.nodes.leave(changes))
     }
 
-    /// Asks each node once, until one serves the request, which must be safe to repeat.
+    /// Tries each node once, until one serves the request, which must be safe to repeat.
     ///
     /// # Errors
-    /// None does.
+    /// No node serves the request.
     pub async fn ask_any(
         &self,
         line: &str,

@@ -10,16 +10,16 @@ use tokio::io::AsyncReadExt as _;
 use super::Server;
 use crate::advice;
 
-/// A node that sends nothing for this long counts as gone.
+/// The download fails if the node sends nothing for this long.
 const PATIENCE: Duration = Duration::from_secs(60);
 const HEAD_BYTES_MAX: usize = 64 * 1024;
 
 impl Server {
-    /// Asks for the backup at `path`. Returns the connection, and the bytes that came after the
-    /// answer's headers.
+    /// Requests the backup at `path`. Returns the connection, and the body bytes that arrived with
+    /// the response headers.
     ///
     /// # Errors
-    /// The node sends none; the text gives the reason.
+    /// The node does not send a backup. The error text contains the reason.
     pub async fn download(
         &self,
         net: &dyn Net,
@@ -62,11 +62,11 @@ impl Server {
     }
 }
 
-/// The node's own message about why there is no backup.
+/// Reads the node's reason for rejecting the backup request.
 async fn refusal(stream: &mut Box<dyn Stream>, mut body: Vec<u8>) -> String {
     let mut limited = stream.take(HEAD_BYTES_MAX as u64);
     let rest = tokio::time::timeout(PATIENCE, limited.read_to_end(&mut body));
-    // Whatever has arrived by then is used.
+    // After a timeout or an error, use the part of the body that has arrived.
     drop(rest.await);
     let problem: serde_json::Value = serde_json::from_slice(&body).unwrap_or_default();
     let text = problem.get("detail").or(problem.get("title")).and_then(|text| text.as_str());

@@ -8,7 +8,8 @@ use super::connection::{Connection, Endpoint, encoded, is_temporary};
 use crate::halt::{Halt, Outcome};
 use crate::{Nodes, Visit, shown};
 
-/// Prepares each new connection, and returns the addresses of more nodes that it has learned.
+/// A function that prepares each new connection, and returns the addresses of any other nodes that
+/// it discovers.
 pub type Greeting = fn(&mut Connection) -> Outcome<Vec<String>>;
 
 /// The nodes of a cluster, and the connection to the one in use.
@@ -25,11 +26,11 @@ struct Link {
     way_in: Endpoint,
     greeting: Greeting,
     connection: Option<Connection>,
-    /// Addresses from the last greeting.
+    /// The node addresses that the last greeting returned.
     learned: Vec<String>,
 }
 
-/// The failure for an error, or for a reply that the command does not have.
+/// Creates the failure for an error reply, or for a reply of an unexpected type.
 pub fn unexpected(reply: &Value) -> Halt {
     Halt::Failed(match reply {
         Value::Error(why) => shown::text(why.as_bytes()),
@@ -60,18 +61,18 @@ impl Link {
 }
 
 impl Cluster {
-    /// Connects to nothing yet. The address of `way_in` is not used.
+    /// Creates a client that is not connected yet. The address of `way_in` is ignored.
     pub fn new(way_in: Endpoint, addrs: Vec<String>) -> Self {
         Self::greeted(way_in, addrs, |_| Ok(Vec::new()))
     }
 
-    /// The same, with a greeting for each connection.
+    /// Like `new`, and runs `greeting` on each new connection.
     pub fn greeted(way_in: Endpoint, addrs: Vec<String>, greeting: Greeting) -> Self {
         let link = Link { way_in, greeting, connection: None, learned: Vec::new() };
         Self { nodes: Nodes::new(addrs), link, db: 0 }
     }
 
-    /// The same nodes, for a connection of its own.
+    /// Returns a client for the same nodes that uses a separate connection.
     #[must_use]
     pub fn another(&self) -> Self {
         let Link { way_in, greeting, .. } = &self.link;
@@ -84,13 +85,14 @@ impl Cluster {
         self.link.way_in.at(self.nodes.current())
     }
 
-    /// Closes the connection. The next one goes to another node.
+    /// Closes the connection, so that the next request goes to another node.
     pub fn leave(&mut self) {
         self.link.connection = None;
         self.nodes.leave(self.nodes.changes());
     }
 
-    /// Tries `work` on each node once, while it fails in a way for which `passes_on` holds.
+    /// Tries `work` once on each node, moving on after each failure for which `passes_on` returns
+    /// true.
     ///
     /// # Errors
     /// Any other failure of `work`, or [`Halt::Broken`] with the reasons of all nodes.
@@ -115,7 +117,8 @@ impl Cluster {
         done.map_err(Halt::Broken)?
     }
 
-    /// Goes to a node that has a majority. If there is none, any can still tell what is wrong.
+    /// Switches to a node that has a majority. If there is none, any node can still report the
+    /// problem.
     pub fn prefer_one_that_serves(&mut self) {
         if self.nodes.addrs().len() > 1 {
             drop(self.read(&[b"DBSIZE"]));
@@ -125,7 +128,7 @@ impl Cluster {
     /// The connection in use.
     ///
     /// # Errors
-    /// No node answers.
+    /// No node responds.
     pub fn connection(&mut self) -> Outcome<&mut Connection> {
         self.on_any(Halt::is_broken, |_| Ok(()))?;
         Ok(self.link.connection.as_mut().expect("a node has answered"))
@@ -134,15 +137,15 @@ impl Cluster {
     /// Sends a read, or a write that may be repeated.
     ///
     /// # Errors
-    /// No node serves it. An error reply is a value.
+    /// No node serves the command. An error reply is returned as a value.
     pub fn read(&mut self, words: &[&[u8]]) -> Outcome<Value> {
         self.on_any(Halt::is_broken, |connection| connection.call(words))
     }
 
-    /// The replies to `count` encoded reads.
+    /// Sends `count` encoded reads, and returns their replies.
     ///
     /// # Errors
-    /// No node serves them.
+    /// No node serves the reads.
     pub fn read_all(&mut self, reads: &[u8], count: usize) -> Outcome<Vec<Value>> {
         self.on_any(Halt::is_broken, |connection| {
             connection.send(reads)?;
@@ -150,10 +153,10 @@ impl Cluster {
         })
     }
 
-    /// Sends a write. Another node is asked only if it has certainly not taken effect.
+    /// Sends a write. It is retried on another node only if it certainly has not taken effect.
     ///
     /// # Errors
-    /// No node serves it, or its outcome is unknown.
+    /// No node serves the write, or its outcome is unknown.
     pub fn write(&mut self, words: &[&[u8]]) -> Outcome<Value> {
         self.on_any(Halt::is_broken, |connection| {
             let unknown = |why| Halt::Failed(format!("{why}; the write may have taken effect"));

@@ -15,12 +15,11 @@ use crate::cause::ConnectionFailure;
 use crate::halt::{Halt, Outcome};
 use crate::login::Login;
 
-/// How long the other side may be silent when it owes something. Redis sends its replicas a sign
-/// of life every 10 seconds.
+/// How long to wait for expected data from the server. Redis pings its replicas every 10 seconds.
 pub const SILENCE_MAX: Duration = Duration::from_secs(60);
 const CONNECT_TIME_MAX: Duration = Duration::from_secs(5);
 const READ_BYTES: usize = 256 * 1024;
-/// Errors that say "not now", in Quorate and in Redis.
+/// The error codes with which Quorate and Redis report a temporary condition.
 const TEMPORARY: [&str; 8] = [
     "BUSY",
     "CLUSTERDOWN",
@@ -32,16 +31,16 @@ const TEMPORARY: [&str; 8] = [
     "UNKNOWN",
 ];
 
-/// A server, and the way into it.
+/// A server's address, with the network and credentials for reaching it.
 #[derive(Clone)]
 pub struct Endpoint {
     /// `host:port`.
     pub addr: String,
     /// The network, which may have TLS.
     pub net: Arc<dyn Net>,
-    /// `None` without a password.
+    /// The credentials, or `None` if no password is configured.
     pub login: Option<Login>,
-    /// The prefix of the flags that are about it.
+    /// The prefix of this server's command-line flags, such as `--source-`, for advice in errors.
     pub flags: &'static str,
 }
 
@@ -52,7 +51,7 @@ impl fmt::Debug for Endpoint {
 }
 
 impl Endpoint {
-    /// Another server that is entered in the same way.
+    /// Returns an endpoint for `addr` with the same network and credentials.
     pub fn at(&self, addr: &str) -> Self {
         Self { addr: addr.to_owned(), ..self.clone() }
     }
@@ -76,7 +75,7 @@ impl Endpoint {
         };
         let greeting = match &self.login {
             None => connection.call(&["PING"]),
-            // Proxies and old servers know no users.
+            // Omit the user name, because proxies and old servers don't support one.
             Some(Login { user, password }) if user == "default" => {
                 connection.call(&["AUTH", password])
             }
@@ -131,11 +130,11 @@ pub struct Connection {
     pub addr: String,
     stream: Box<dyn Stream>,
     input: Vec<u8>,
-    /// Bytes of `input` that were handed out.
+    /// The number of bytes at the start of `input` that have been consumed.
     taken: usize,
     silence_max: Duration,
     decoder: Decoder,
-    /// Last, so that the stream is dropped while it still exists.
+    /// Declared last, so that the stream is dropped while the executor still exists.
     executor: Executor,
 }
 
@@ -146,7 +145,7 @@ impl fmt::Debug for Connection {
 }
 
 impl Connection {
-    /// A failure of this connection that is worth another attempt.
+    /// Creates a retryable error for this connection.
     pub fn broken(&self, why: impl fmt::Display) -> Halt {
         Halt::Broken(why.to_string()).within(&self.addr)
     }
@@ -155,7 +154,7 @@ impl Connection {
     pub fn send(&mut self, bytes: &[u8]) -> Outcome<()> {
         let stream = &mut self.stream;
         let sending = async {
-            // The time limit is for each part, so that a slow link can take a large value.
+            // The timeout applies to each chunk, so that a large value can cross a slow link.
             for part in bytes.chunks(READ_BYTES) {
                 within(SILENCE_MAX, stream.write_all(part)).await?;
             }
@@ -169,7 +168,7 @@ impl Connection {
         drop(self.input.drain(..self.taken));
         self.taken = 0;
         if self.input.is_empty() {
-            // A large value must not keep its memory.
+            // Release the buffer space that a large value has left behind.
             self.input.shrink_to(2 * READ_BYTES);
         }
         self.input.reserve(READ_BYTES);
@@ -182,22 +181,22 @@ impl Connection {
         }
     }
 
-    /// Waits for more bytes, which the server owes.
+    /// Waits for more data, and fails if the server sends none in time.
     pub fn await_more(&mut self) -> Outcome<()> {
         if self.fill(self.silence_max)? { Ok(()) } else { Err(self.silent()) }
     }
 
-    /// The failure for a server that owes something, and sends nothing.
+    /// Creates the error for a server that has not sent the expected data in time.
     pub fn silent(&self) -> Halt {
         self.broken(format!("the server has sent no data for {:?}", self.silence_max))
     }
 
-    /// What has arrived and was not taken yet.
+    /// Returns the received bytes that have not been consumed yet.
     pub fn unread(&self) -> &[u8] {
         self.input.get(self.taken..).unwrap_or_default()
     }
 
-    /// Takes so many of the unread bytes.
+    /// Marks `bytes` of the unread bytes as consumed.
     pub fn consume(&mut self, bytes: usize) {
         self.taken += bytes;
     }
@@ -211,7 +210,7 @@ impl Connection {
         Ok(value)
     }
 
-    /// The next reply. Errors are values.
+    /// Waits for the next reply. An error reply is returned as a value.
     pub fn receive(&mut self) -> Outcome<Value> {
         loop {
             if let Some(value) = self.arrived()? {
@@ -221,7 +220,7 @@ impl Connection {
         }
     }
 
-    /// The next reply; "not now" counts as a broken connection.
+    /// Waits for the next reply, and treats a temporary error like a broken connection.
     pub fn answer(&mut self) -> Outcome<Value> {
         match self.receive()? {
             Value::Error(text) if is_temporary(&text) => Err(self.broken(text)),
@@ -235,7 +234,7 @@ impl Connection {
         self.answer()
     }
 
-    /// As [`Connection::call`], for a command that must not be refused.
+    /// Like [`Connection::call`], but fails on any error reply.
     pub fn demand(&mut self, words: &[&str]) -> Outcome<Value> {
         match self.call(words)? {
             Value::Error(text) => {
@@ -246,7 +245,7 @@ impl Connection {
         }
     }
 
-    /// The fields of a section of INFO; none if that is not allowed.
+    /// Returns the fields of an INFO section, or no fields if the server rejects the command.
     pub fn info(&mut self, section: &str) -> Outcome<Info> {
         Ok(Info(text(&self.call(&["INFO", section])?).unwrap_or_default()))
     }
@@ -272,7 +271,7 @@ impl Info {
         self.get(name)?.parse().ok()
     }
 
-    /// The databases that have keys, each with the number behind `figure`.
+    /// Returns each database that has keys, with the number that follows `figure` in its INFO line.
     pub fn databases(&self, figure: &'static str) -> impl Iterator<Item = (u64, u64)> {
         self.fields().filter_map(move |(name, figures)| {
             let count = figures.split(',').find_map(|it| it.strip_prefix(figure))?;
@@ -281,7 +280,7 @@ impl Info {
     }
 }
 
-/// True for an error that means "not now".
+/// Returns true if the error reply reports a temporary condition.
 pub fn is_temporary(error: &str) -> bool {
     let error = error.split_once("because of: ").map_or(error, |(_, cause)| cause);
     error.split(' ').next().is_some_and(|code| TEMPORARY.contains(&code))
@@ -297,12 +296,12 @@ pub fn text(value: &Value) -> Option<String> {
     }
 }
 
-/// The items of a list; none if it is something else.
+/// Returns the items of an array reply, or an empty slice for any other reply.
 pub fn items(value: &Value) -> &[Value] {
     if let Value::Array(items) = value { items } else { &[] }
 }
 
-/// What follows `name` in a list of names and values.
+/// Returns the value that follows `name` in a flat array of names and values.
 pub fn field<'a>(map: &'a Value, name: &str) -> &'a Value {
     let found = items(map).chunks_exact(2).find_map(|pair| match pair {
         [Value::Bulk(known), value] if known == name.as_bytes() => Some(value),
@@ -311,7 +310,7 @@ pub fn field<'a>(map: &'a Value, name: &str) -> &'a Value {
     found.unwrap_or(&Value::Nil)
 }
 
-/// Appends the head of an array or a string.
+/// Appends the RESP header of an array or a bulk string.
 pub fn put_header(out: &mut Vec<u8>, kind: char, count: usize) {
     write!(out, "{kind}{count}\r\n").expect("a vector takes all bytes");
 }

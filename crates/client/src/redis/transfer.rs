@@ -3,24 +3,24 @@
 use super::connection::Connection;
 use crate::halt::{Halt, Outcome};
 
-/// The length of the mark that ends a file whose size was not known.
+/// The length of the end marker of a transfer whose size is not known in advance.
 pub const MARK_BYTES: usize = 40;
 const HEADER_BYTES_MAX: usize = 128;
 
-/// A file that is arriving.
+/// An RDB transfer in progress.
 #[derive(Debug)]
 pub struct Transfer<'a> {
     from: &'a mut Connection,
-    /// The bytes that are still to come; with a mark, as many as may come.
+    /// The number of bytes still to come, or an upper bound if the transfer ends with a marker.
     left: u64,
     mark: Vec<u8>,
-    /// Bytes of the connection's input that were handed out.
+    /// The number of bytes of the connection's input that were last returned to the caller.
     taken: usize,
     broken: Option<Halt>,
 }
 
 impl<'a> Transfer<'a> {
-    /// Reads the length of the file, or the mark after it.
+    /// Reads the transfer's header, which contains either the file's length or its end marker.
     pub fn begin(from: &'a mut Connection) -> Outcome<Self> {
         skip_newlines(from)?;
         while !from.unread().contains(&b'\n') && from.unread().len() < HEADER_BYTES_MAX {
@@ -42,8 +42,8 @@ impl<'a> Transfer<'a> {
         Ok(Self { from, left, mark, taken: 0, broken: None })
     }
 
-    /// The next bytes; `None` after the last. If the connection breaks, all that has arrived is
-    /// handed out before the error.
+    /// Returns the next bytes, or `None` at the end. If the connection breaks, all received bytes
+    /// are returned before the error.
     pub fn next_bytes(&mut self) -> Outcome<Option<&[u8]>> {
         self.from.consume(std::mem::take(&mut self.taken));
         let count = loop {
@@ -51,7 +51,8 @@ impl<'a> Transfer<'a> {
                 return Err(halt);
             }
             let unread = self.from.unread();
-            // Nothing follows the mark until it is acknowledged, so it is the last to arrive.
+            // Nothing follows the end marker until it is acknowledged, so it is the last data to
+            // arrive.
             if self.left == 0 || (!self.mark.is_empty() && unread == self.mark) {
                 self.from.consume(std::mem::take(&mut self.mark).len());
                 self.left = 0;
@@ -72,7 +73,7 @@ impl<'a> Transfer<'a> {
     }
 }
 
-/// Passes over the newlines with which a server shows that it lives while it makes a snapshot.
+/// Skips the newlines that a server sends as keepalives while it creates a snapshot.
 pub fn skip_newlines(connection: &mut Connection) -> Outcome<()> {
     loop {
         match connection.unread().first() {
