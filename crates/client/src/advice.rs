@@ -64,7 +64,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_failure_that_a_flag_fixes_names_it() {
+    fn a_connection_error_names_the_flag_that_fixes_it() {
         let refused = unreachable(&io::ErrorKind::ConnectionRefused.into());
         assert!(on_asking(refused).contains("--addr"));
         let stranger = on_asking(format!("h:1: {}", reasons::UNKNOWN_AUTHORITY));

@@ -28,7 +28,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_mark_is_no_part_of_the_text() {
+    fn a_byte_order_mark_is_removed() {
         assert_eq!(text(b"\xef\xbb\xbfid"), Ok("id"));
         assert_eq!(text("ü".as_bytes()), Ok("ü"));
         assert_eq!(text(b""), Ok(""));

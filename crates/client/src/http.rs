@@ -219,7 +219,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_cut_off_or_no_http_is_no_answer() {
+    fn a_truncated_or_non_http_response_is_rejected() {
         for bytes in [&b"-ERR unknown command\r\n\r\n"[..], b"HTTP/1.1 200 OK\r\n", b""] {
             assert_eq!(parse(bytes), None);
         }

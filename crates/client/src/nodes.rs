@@ -139,7 +139,7 @@ mod tests {
     }
 
     #[test]
-    fn two_requests_that_fail_on_one_node_pass_over_no_other() {
+    fn two_failures_on_one_node_cause_only_one_failover() {
         let nodes = three();
         (0..2).for_each(|_| nodes.leave(0));
         assert_eq!(nodes.current(), "b");

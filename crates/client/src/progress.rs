@@ -122,7 +122,7 @@ mod tests {
     }
 
     #[test]
-    fn without_a_terminal_nothing_is_said() {
+    fn without_a_terminal_no_progress_is_shown() {
         let mut progress = Progress { shown_at: None, is_terminal: false };
         progress.show("read", Unit::Bytes, 7, None);
         assert!(progress.shown_at.is_none());

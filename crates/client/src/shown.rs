@@ -93,7 +93,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn whatever_a_key_has_it_is_one_harmless_word_that_a_command_takes_back() {
+    fn any_key_is_shown_as_one_safe_word_that_parses_back_to_the_key() {
         let keys: [&[u8]; 6] =
             [b"", b"a b", b"\x1b[2J\r\n\xff", b"\"\\'", "größe\u{202e}".as_bytes(), br"a\b"];
         for key in keys {
