@@ -11,10 +11,10 @@ use super::finding::{Finding, State};
 use super::report::{Report, ReportedAlarm};
 
 const WHAT: &str = "backups";
-/// The cluster format that has their record.
+/// The first cluster format that records the backup history.
 const FORMAT: u64 = 3;
 
-/// Takes a field of INFO whose name is `backup_` and `name`; `None` if its value is malformed.
+/// Parses the INFO field `backup_` followed by `name`. Returns `None` if the value is malformed.
 pub(super) fn parse(backup: &mut Option<BackupStatus>, name: &str, value: &str) -> Option<()> {
     let BackupStatus { schedule, history, is_overdue, archive, .. } =
         backup.get_or_insert(BackupStatus {
@@ -63,7 +63,8 @@ fn span(archive: &mut Option<ArchiveStatus>) -> &mut (Point, Point) {
 }
 
 impl Report {
-    /// What its archive can restore, in words; `None` if it has no archive.
+    /// Describes the time range that the node's archive can restore, or returns `None` without an
+    /// archive.
     pub fn restorable(&self) -> Option<String> {
         let time = |point: Point| {
             let (date, time) = calendar::utc(point.at_ms);
@@ -76,7 +77,7 @@ impl Report {
     }
 }
 
-/// `None` if no member has an archive.
+/// Returns the finding about the log archive, or `None` if no member has an archive.
 fn of_archive(answered: &[&Report]) -> Option<Finding> {
     let archived =
         answered.iter().filter_map(|it| Some((it, it.backup.as_ref()?.archive.as_ref()?)));
@@ -91,7 +92,7 @@ fn of_archive(answered: &[&Report]) -> Option<Finding> {
     })
 }
 
-/// The first setting that `other` does not share with the member `id`.
+/// Describes the first backup setting in which `other` differs from the member `id`.
 fn difference(id: &str, schedule: &Schedule, other: &Report) -> Option<String> {
     let Some(BackupStatus { schedule: its, .. }) = &other.backup else {
         return Some(format!("{} has no backup schedule, but {id} has one", other.id));
@@ -114,10 +115,11 @@ fn difference(id: &str, schedule: &Schedule, other: &Report) -> Option<String> {
     Some(format!("{} and {id} differ in {name}", other.id))
 }
 
-/// What the members that have `answered` know, with their `alarms` about backups.
+/// Returns the backup findings from the reports in `answered` and from the backup `alarms`.
 pub(super) fn findings(answered: &[&Report], alarms: &[&ReportedAlarm]) -> Vec<Finding> {
     let of_record = finding(answered);
-    // Failures and delays come from the record, so a finding about it has them, and says more.
+    // The failure and overdue alarms derive from the backup history, whose finding already covers
+    // them in more detail.
     let has_those = of_record.as_ref().is_some_and(|finding| finding.state == State::Wrong);
     let is_told = |it: &ReportedAlarm| {
         has_those && (it.is(AlarmKind::BackupFailed) || it.is(AlarmKind::BackupOverdue))
@@ -131,7 +133,7 @@ pub(super) fn findings(answered: &[&Report], alarms: &[&ReportedAlarm]) -> Vec<F
     of_record.into_iter().chain(of_archive).chain(untold).collect()
 }
 
-/// `None` if no member has a schedule.
+/// Returns the finding about scheduled backups, or `None` if no member has a schedule.
 fn finding(answered: &[&Report]) -> Option<Finding> {
     let scheduled = answered.iter().filter_map(|report| Some((report, report.backup.as_ref()?)));
     // A member that is behind does not know of the newest backup.

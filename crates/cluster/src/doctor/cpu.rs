@@ -5,7 +5,8 @@ use quorate_env::{CpuLoad, ThreadLoad};
 use super::finding::{Finding, State};
 use super::report::Report;
 
-/// Below 100, because even a saturated thread pauses while its clients wait for an fsync.
+/// The utilization at which a thread counts as saturated. It is below 100, because even a saturated
+/// thread pauses while its clients wait for an fsync.
 const SATURATED_PERCENT: u64 = 85;
 /// A saturated thread that waits this much for a core needs CPU time rather than more threads.
 const STARVED_PERCENT: u64 = 25;

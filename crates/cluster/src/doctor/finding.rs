@@ -6,17 +6,17 @@ use serde::{Serialize, Serializer};
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum State {
-    /// All is well.
+    /// The check found no problem.
     #[serde(rename = "ok")]
     Well,
-    /// It works, but could be better or become worse.
+    /// The cluster works, but could be improved or may degrade.
     Advice,
-    /// It does not work, or will soon stop working.
+    /// Something does not work, or will soon stop working.
     Wrong,
 }
 
 impl State {
-    /// The word for tables.
+    /// Returns the severity's label for tables.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Well => "ok",
@@ -26,16 +26,16 @@ impl State {
     }
 }
 
-/// One thing that was checked.
+/// The result of one check.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Finding {
-    /// Its name.
+    /// The name of the check.
     pub what: String,
-    /// How serious it is.
+    /// The severity.
     pub state: State,
-    /// What was found.
+    /// A description of what the check observed.
     pub found: String,
-    /// What to do; empty if nothing.
+    /// The recommended action, or an empty string if none is needed.
     #[serde(serialize_with = "null_if_empty")]
     pub advice: String,
 }
@@ -55,7 +55,7 @@ impl Finding {
         Self { what: what.to_owned(), state, found: found.into(), advice: advice.into() }
     }
 
-    /// One that needs none.
+    /// Creates a finding that reports no problem and has no advice.
     pub fn well(what: &str, found: impl Into<String>) -> Self {
         Self::new(what, State::Well, found, "")
     }

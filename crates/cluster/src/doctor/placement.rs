@@ -31,7 +31,7 @@ pub fn placement(from: &Report) -> Vec<Finding> {
     findings
 }
 
-/// What else could be done about a silent voter, while there is a majority to do it.
+/// Returns advice about an unreachable voter, provided that a majority exists to act on it.
 fn silent_voter(from: &Report, voters: &[&Member]) -> Option<Finding> {
     let alive = voters.iter().filter(|voter| voter.alive).count();
     let old = &voters.iter().find(|voter| !voter.alive && alive > voters.len() / 2)?.id;
@@ -89,7 +89,7 @@ fn zones(voters: &[&Member]) -> Option<Finding> {
 mod tests {
     use super::*;
 
-    /// What is found among these members, each with its fields of INFO.
+    /// Returns the problems found among `members`, each of which is given as its INFO fields.
     fn found(policy: &str, members: &[&str]) -> Vec<String> {
         let line = |(at, fields)| format!("member{at}:id=n{at},voter=1,alive=1,{fields}\n");
         let members = String::from_iter((1..).zip(members).map(line));

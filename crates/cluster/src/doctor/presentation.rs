@@ -76,8 +76,8 @@ pub(super) fn findings(reports: &[&Report]) -> Vec<Finding> {
     findings.collect()
 }
 
-/// Returns a finding for each setting in which the members differ, according to the values that
-/// the members have reported to the node with these `figures`.
+/// Returns a finding for each setting in which the members differ, according to the values that the
+/// members have reported to the node whose metrics are `figures`.
 pub fn findings_in_metrics(figures: &Figures) -> impl Iterator<Item = Finding> {
     SETTINGS.iter().filter_map(|setting| {
         let values = figures.numbers::<u8>(setting.metric?);

@@ -14,50 +14,50 @@ use serde::Serialize;
 use super::load::NodeLoad;
 use super::shard::Shard;
 
-/// The time by which keys expire may differ this much from the wall clock before it is reported.
+/// The largest unreported difference between the clock for key expiry and the wall clock.
 const TIMESTAMPS_APART_MS: u64 = 5_000;
 
 /// A member, as the node knows it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[expect(clippy::struct_excessive_bools, reason = "they are independent facts")]
 pub struct Member {
-    /// Its number.
+    /// The member's Raft ID.
     pub node: u64,
-    /// Its name.
+    /// The member's name.
     pub id: String,
-    /// Its address for clients.
+    /// The member's address for clients.
     pub addr: String,
     /// True for a voter, false for a learner.
     pub voter: bool,
     /// True for the leader.
     pub leader: bool,
-    /// The last entry that it certainly has; 0: not known.
+    /// The index of the last entry that the member is known to have, or 0 if unknown.
     pub matched: u64,
-    /// How many entries it lacks.
+    /// The number of entries that the member is missing.
     pub lag: u64,
-    /// It was heard of recently.
+    /// True if the member has been heard from recently.
     pub alive: bool,
-    /// How long it has been unreachable, in milliseconds.
+    /// How long the member has been unreachable, in milliseconds.
     pub silent_ms: u64,
-    /// Its zone; empty if it has none.
+    /// The member's zone, or an empty string if it has none.
     pub zone: String,
-    /// It waits for a vote that the policy does not have.
+    /// True if the member policy keeps this learner in reserve.
     pub is_spare: bool,
 }
 
-/// An alarm. The node may be of a later version, with kinds that this one does not know.
+/// An alarm that a node has reported. A node of a later version may report unknown kinds.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct ReportedAlarm {
     /// The name of the alarm, as in the metrics.
     pub kind: String,
-    /// What is wrong.
+    /// A description of the problem.
     pub text: String,
-    /// The way out.
+    /// Advice on how to fix the problem.
     pub advice: String,
 }
 
 impl ReportedAlarm {
-    /// One of each kind that is in any of the `reports`, in the leader's words if possible.
+    /// Returns one alarm of each kind in `reports`, and prefers the leader's text.
     pub fn among<'a>(reports: &[&'a Report]) -> Vec<&'a Self> {
         let mut reports = reports.to_vec();
         reports.sort_by_key(|report| !report.is_leaders());
@@ -90,21 +90,21 @@ impl std::fmt::Display for ReportedAlarm {
 pub struct Report {
     /// The node's name.
     pub id: String,
-    /// Its number; 0 while it is in no cluster.
+    /// The node's Raft ID, or 0 while it is in no cluster.
     pub node: u64,
-    /// The cluster; empty while it is in none.
+    /// The cluster's ID, or an empty string while the node is in no cluster.
     pub cluster: String,
-    /// `leader`, `follower`, ...
+    /// The node's Raft role, such as `leader` or `follower`.
     pub role: String,
     /// Raft's term.
     pub term: u64,
-    /// The leader's number; 0 if none is known.
+    /// The leader's Raft ID, or 0 if no leader is known.
     pub leader: u64,
     /// The leader's address for clients; empty if none is known.
     pub leader_addr: String,
-    /// Why writes are refused or backups are not safe. Older versions report none.
+    /// The alarms, which explain rejected writes or unsafe backups. Older versions report none.
     pub alarms: Vec<ReportedAlarm>,
-    /// It has keys that the policy allows to evict.
+    /// True if the node has keys that the eviction policy may evict.
     pub can_evict: bool,
     /// The number of clients in blocking commands, if no cache list protects their queues from
     /// eviction.
@@ -112,55 +112,57 @@ pub struct Report {
     /// The effective values of the settings that determine the topology that clients see.
     /// Settings that the node's version does not report are missing.
     pub presentation: BTreeMap<&'static str, String>,
-    /// Why its disk takes no writes; empty if it does.
+    /// Why the node's disk accepts no writes, or an empty string if it does.
     pub read_only: String,
-    /// What it waits for while it is in no cluster.
+    /// What the node is waiting for while it is in no cluster.
     pub waits_for: String,
-    /// Why it has stopped; empty if it has not.
+    /// Why the node has stopped, or an empty string if it is running.
     pub stopped: String,
-    /// Why its disk makes it a bad leader; empty if it does not.
+    /// Why the node's disk is too slow for a leader, or an empty string if it is not.
     pub disk_slow: String,
-    /// Why it can't serve clients; empty if it can.
+    /// Why the node can't serve clients, or an empty string if it can.
     pub trouble: String,
-    /// Its peers that are in other clusters; empty if there are none.
+    /// A description of the node's peers that are in other clusters, or an empty string.
     pub other_clusters: String,
-    /// The last join request that it has recently rejected; empty if there is none.
+    /// The join request that the node has most recently rejected, or an empty string.
     pub rejected_join: String,
-    /// No key expires, because an import has not ended.
+    /// True while key expiry is suspended because an import has not finished.
     pub holds_expiry: bool,
-    /// Versioned keys are refused, because an import from etcd has not ended.
+    /// True while requests for versioned keys are rejected because an etcd import has not finished.
     pub imports_versioned: bool,
-    /// Its scheduled backups. Of their history, INFO has only names and the reason of a failure.
+    /// The status of scheduled backups. Of the history, INFO has only names and the reason for a
+    /// failure.
     pub backup: Option<BackupStatus>,
-    /// On a leader: how much its wall clock is ahead of the time by which keys expire.
+    /// On a leader, how far its wall clock is ahead of the clock for key expiry.
     pub clock_ahead_ms: i64,
-    /// The last entry that it knows to be committed.
+    /// The index of the last entry that the node knows to be committed.
     pub commit: u64,
-    /// The last entry that it has applied.
+    /// The index of the last applied entry.
     pub applied: u64,
-    /// The last entry of its log.
+    /// The index of the last log entry.
     pub log_last: u64,
-    /// Bytes of its log on the disk.
+    /// The size of the log on disk.
     pub log_bytes: u64,
-    /// Bytes of its newest snapshot.
+    /// The size of the newest snapshot.
     pub snapshot_bytes: u64,
-    /// 99 of 100 of its latest fsyncs took at most this many microseconds.
+    /// The 99th percentile of the node's recent fsync latencies, in microseconds.
     pub fsync_p99_us: u64,
     /// The cluster's format.
     pub format: u64,
-    /// The highest format that it knows.
+    /// The highest cluster format that the node supports.
     pub format_highest: u64,
-    /// Its version.
+    /// The node's software version.
     pub version: String,
-    /// Its wall clock, Unix microseconds.
+    /// The node's wall clock time in Unix microseconds.
     pub wall_us: u64,
     /// How many Redis clients are connected, and how many are allowed.
     pub clients: (u64, u64),
-    /// Write commands that it has applied and reads that it has served, since its start.
+    /// The number of writes that the node has applied, and of reads that it has served, since it
+    /// started.
     pub commands: (u64, u64),
-    /// Bytes of memory that its data takes, and how many are allowed.
+    /// The memory that the data uses, and the memory limit, in bytes.
     pub memory: (u64, u64),
-    /// The files of its certificates, and when each expires: Unix seconds.
+    /// The path of each certificate file, and its expiry time in Unix seconds.
     pub certificates: Vec<(String, i64)>,
     /// All members.
     pub members: Vec<Member>,
@@ -168,11 +170,11 @@ pub struct Report {
     pub policy: Option<MemberPolicy>,
     /// The shards, if the cluster has any.
     pub shards: Vec<Shard>,
-    /// The splits and moves that are under way or wait, in words.
+    /// Descriptions of the splits and moves that are in progress or queued.
     pub changes: Vec<String>,
-    /// What keeps them from going on.
+    /// The reasons why splits or moves are blocked.
     pub obstacles: Vec<String>,
-    /// The cores that it may use; 0 if that is not known.
+    /// The number of CPU cores available to the node, or 0 if unknown.
     pub cores: u64,
     /// The recent CPU utilization. Lists no threads if the node does not report utilization.
     pub cpu: CpuLoad,
@@ -291,7 +293,7 @@ impl Report {
         self.members.iter().find(|member| self.leader != 0 && member.node == self.leader)
     }
 
-    /// The peers that are in other clusters, if there are any; and what to do.
+    /// Returns a description and advice if some of the node's peers are in other clusters.
     pub fn split(&self) -> Option<(String, &'static str)> {
         let Self { id, cluster, other_clusters, .. } = self;
         let advice = "Separate clusters share no data and no locks. Choose one cluster to keep. \
@@ -302,13 +304,14 @@ impl Report {
             .then(|| (format!("{id} is in cluster {cluster}, but {other_clusters}"), advice))
     }
 
-    /// The leader's wall clock and the time by which keys expire, if they differ; and what to do.
+    /// Returns a description and advice if the leader's wall clock differs from the clock for key
+    /// expiry.
     pub fn timestamps_apart(&self) -> Option<(String, String)> {
         let ahead_ms = self.clock_ahead_ms;
         if !self.is_leaders() || ahead_ms.unsigned_abs() <= TIMESTAMPS_APART_MS {
             return None;
         }
-        // Up to whole minutes: an hour must not be shown as 59 minutes.
+        // Round up to whole minutes, so that an hour is not shown as 59 minutes.
         let minutes = ahead_ms.unsigned_abs().div_ceil(60_000);
         let apart = quorate_api::duration::rounded(std::time::Duration::from_mins(minutes));
         let id = &self.id;
@@ -334,7 +337,8 @@ impl Report {
         Some((found, advice))
     }
 
-    /// True when this is the leader's own report: only the leader knows how far the others are.
+    /// Returns true if this is the leader's own report, which alone shows how far other members
+    /// lag.
     pub fn is_leaders(&self) -> bool {
         self.role == "leader"
     }

@@ -12,11 +12,11 @@ pub use super::placement::placement;
 use super::report::{Report, ReportedAlarm};
 use super::spread::NAMED_MAX;
 
-/// A member's name, by how many milliseconds its wall clock is ahead of some other, and how
-/// uncertain that is.
+/// A member's name, the offset of its wall clock from a reference clock, and the uncertainty of
+/// that offset, both in milliseconds.
 pub type Clock<'a> = (&'a str, (i64, u64));
 
-/// The findings about the members that have `answered`, together.
+/// Returns the cluster-wide findings from the reports of the members that responded.
 pub fn of_cluster(from: &Report, answered: &[&Report], known: &[Clock<'_>]) -> Vec<Finding> {
     let mut findings = vec![who_reaches_whom(answered), clocks(known), versions(from, answered)];
     findings.extend(super::presentation::findings(answered));
@@ -85,7 +85,7 @@ pub fn leader(from: &Report) -> Finding {
         Some(leader) => {
             Finding::well("leader", format!("{} leads in term {}", leader.id, from.term))
         }
-        // A new member learns the names with its first snapshot.
+        // A new member learns the other members' names only from its first snapshot.
         None if from.leader != 0 => {
             Finding::well("leader", format!("another member leads in term {}", from.term))
         }
@@ -180,7 +180,8 @@ pub fn answers(id: &str, addr: &str, report: &Report) -> Finding {
     }
 }
 
-/// Connections as the members see them: a firewall may let us through, but not them.
+/// Checks connectivity as the members see it, because a firewall may admit this command but block
+/// other members.
 fn who_reaches_whom(answered: &[&Report]) -> Finding {
     let mut missed = Vec::new();
     for report in answered {
@@ -205,8 +206,8 @@ fn who_reaches_whom(answered: &[&Report]) -> Finding {
     Finding::new("links", State::Wrong, gaps.join(", "), advice)
 }
 
-/// A member does not lead when its wall clock is more than 5 s away from the others. A much smaller
-/// difference already shows that the clocks are not synchronized well.
+/// The clock difference that is reported. A member does not lead if its wall clock is more than 5 s
+/// from the others, but a much smaller difference already shows poor synchronization.
 const CLOCKS_APART_MS: u64 = 500;
 const CLOCKS_FAR_MS: u64 = 5_000;
 
@@ -249,8 +250,8 @@ fn versions(from: &Report, answered: &[&Report]) -> Finding {
     Finding::well("versions", found)
 }
 
-/// A leader transfers leadership when its writes take half a second. Clients notice much shorter
-/// delays.
+/// The fsync latency that is reported as slow. A leader transfers leadership when its writes take
+/// half a second, but clients notice much shorter delays.
 const FSYNC_SLOW_US: u64 = 50_000;
 const FSYNC_BAD_US: u64 = 500_000;
 
@@ -295,13 +296,13 @@ fn certificates_of(report: &Report) -> Vec<Finding> {
     report.certificates.iter().map(judge).collect()
 }
 
-/// The most that the setting takes.
+/// The maximum value of the connection limit setting.
 const CONNECTIONS_MAX: u64 = 1_000_000;
 
 fn limits_of(report: &Report) -> Vec<Finding> {
     let mut findings = Vec::new();
     let (used, most) = report.memory;
-    // A cache is meant to be at its limit, and an alarm says more than this finding.
+    // A cache is meant to be at its limit, and the memory alarm is more specific than this finding.
     let is_told = report.alarms.iter().any(|alarm| alarm.is(AlarmKind::MemoryFull));
     if most > 0 && used > most / 10 * 9 && !report.can_evict && !is_told {
         findings.push(Finding::new(
@@ -331,7 +332,7 @@ fn limits_of(report: &Report) -> Vec<Finding> {
     findings
 }
 
-/// For connections, log segments and some other files.
+/// The minimum open file limit, which must cover connections, log segments and other files.
 const OPEN_FILES_MIN: u64 = 1024;
 
 /// Whether a node may open enough files.

@@ -11,37 +11,39 @@ use super::report::{Member, Report};
 /// A shard, as one node sees it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Shard {
-    /// Its number.
+    /// The shard's number.
     pub shard: ShardId,
-    /// Its slots, as in `0-4095`.
+    /// The shard's slots, as in `0-4095`.
     pub slots: String,
-    /// Names its namespace, as in `database 3`, if the cluster has namespaces.
+    /// The name of the shard's namespace, as in `database 3`, if the cluster has namespaces.
     pub namespace_label: Option<String>,
     /// The quota of the entire namespace. Only the first shard of a namespace reports the quota.
     pub quota: Option<QuotaUsage>,
-    /// Its keys.
+    /// The number of keys.
     pub keys: u64,
-    /// The size of its data: in memory, or with the disk engine in its files.
+    /// The size of the data, in memory or in the files of the disk engine.
     pub data_bytes: u64,
-    /// What its log, snapshot and engine take on the disk.
+    /// The disk space that the log, the snapshot and the engine use.
     pub disk_bytes: u64,
-    /// On its leader: for some seconds, it has lacked a change of users, functions or settings.
+    /// On the shard's leader, true if a change to users, functions or settings has remained
+    /// unapplied for several seconds.
     pub lacks_copy: bool,
-    /// The machines that should vote; none if those of the root do.
+    /// The nodes that should vote. Empty if the shard uses the root group's voters.
     pub placement: Vec<String>,
-    /// A move brings the node's member, or takes it away.
+    /// True while a move adds or removes this node's replica.
     pub is_moving: bool,
-    /// The writes and reads of that member since the last step of a split or a move.
+    /// The writes and reads of this node's replica since the last step of a split or move.
     pub recent_commands: (u64, u64),
     /// The name of the node that is the preferred leader because it receives most of the writes.
     pub client_node: Option<String>,
-    /// The report of that member. It has only what is about the Raft group. If the node has none,
-    /// or one that is new, the leader and the members are those that another node has reported.
+    /// The report of this node's replica, with only the fields about the Raft group. If the node
+    /// has no replica or a new one, the leader and the members come from another node's report.
     pub own: Report,
 }
 
 impl Shard {
-    /// Those in the INFO of the node `id`; `None` if their lines are wrong.
+    /// Parses all shards in the INFO text of the node `id`. Returns `None` if a shard's lines are
+    /// invalid.
     pub(super) fn parse_all(text: &str, id: &str) -> Option<Vec<Self>> {
         let mut texts = BTreeMap::<u16, String>::new();
         for line in text.lines().filter_map(|line| line.strip_prefix("shard")) {
@@ -76,8 +78,9 @@ impl Shard {
         Some(shard)
     }
 
-    /// The view of each shard that knows most: that of its newest leader, if that is among the
-    /// `reports`. Otherwise a member's, since what others have heard may be old.
+    /// Returns the best view of each shard, which is its newest leader's if that is among the
+    /// `reports`. Otherwise a replica's own view is preferred, because second-hand views may be
+    /// outdated.
     pub fn among<'a>(reports: &[&'a Report]) -> Vec<&'a Self> {
         let mut all = Vec::from_iter(reports.iter().flat_map(|report| &report.shards));
         all.sort_by_key(|it| {
@@ -89,17 +92,18 @@ impl Shard {
         all
     }
 
-    /// True if the node has a member of it.
+    /// Returns true if the node has a replica of this shard.
     pub fn has_member(&self) -> bool {
         self.own.role != "none"
     }
 
-    /// Its leader, if the node reaches one. A learner never forgets one that has gone.
+    /// Returns the shard's leader if the node can reach it. A learner keeps reporting a leader that
+    /// is gone.
     pub fn leader(&self) -> Option<&Member> {
         self.own.leading().filter(|leader| leader.alive)
     }
 
-    /// Why the node's member does not serve, although its `root` may.
+    /// Returns why the node's replica can't serve clients, even though the `root` group may.
     pub fn trouble(&self, root: &Report) -> Option<String> {
         let Report { stopped, trouble, waits_for, .. } = &self.own;
         if !stopped.is_empty() {
@@ -127,7 +131,7 @@ fn parse_quota(text: &str) -> Option<QuotaUsage> {
 }
 
 impl Report {
-    /// Some of its shards, for people.
+    /// Formats a list of this cluster's `shards` for a message.
     pub fn name_shards(&self, shards: &[ShardId]) -> String {
         name_groups(shards, self.shards.len())
     }

@@ -17,7 +17,7 @@ use crate::NEVER_MERGED;
 
 /// A shard stands out if it has this many times the average of the others.
 const UNEVEN: u64 = 3;
-/// Below these, no difference is worth a word.
+/// Shards below this size, or below the next constant's load, are not reported as uneven.
 const NOTABLE_BYTES: u64 = 64 * 1024 * 1024;
 const NOTABLE_COMMANDS: u64 = 100_000;
 
@@ -47,7 +47,7 @@ pub(super) fn findings(from: &Report, answered: &[&Report]) -> Vec<Finding> {
     findings
 }
 
-/// Whether all shards have leaders, and whether these are spread over the machines.
+/// Checks that all shards have leaders, and that the leaders are spread across the nodes.
 fn leaders(from: &Report, best: &[&Shard]) -> Option<Finding> {
     const WHAT: &str = "shard leaders";
     let unled = Vec::from_iter(best.iter().filter(|it| it.leader().is_none()).map(|it| it.shard));
@@ -88,7 +88,7 @@ fn leaders(from: &Report, best: &[&Shard]) -> Option<Finding> {
     Some(Finding::new(WHAT, State::Advice, found, advice))
 }
 
-/// What is amiss in one shard, and not in the root as well.
+/// Returns the problems of one shard that the root group does not share.
 fn of_shard(from: &Report, shard: &Shard) -> impl Iterator<Item = Finding> + use<> {
     let copy = shard.lacks_copy.then(|| {
         let found = "a change to users, functions or settings is not applied yet";
@@ -96,18 +96,19 @@ fn of_shard(from: &Report, shard: &Shard) -> impl Iterator<Item = Finding> + use
                       shard's alarm, or check the log of its leader";
         Finding::new("shard copies", State::Wrong, found, advice)
     });
-    // `quorate member transfer` moves only the root's lead, so the advice is that for a lone node.
+    // `quorate member transfer` moves only the root group's leadership, so use the advice for a
+    // single node.
     let time = Report { members: Vec::new(), ..shard.own.clone() }.timestamps_apart();
     let time =
         time.map(|(found, advice)| Finding::new("time to live", State::Wrong, found, advice));
     [silent_voters(from, &shard.own), votes(from, shard), copy, time].into_iter().flatten()
 }
 
-/// The voters of a shard that it does not reach, unless the root misses the same ones.
+/// Reports a shard's unreachable voters, except those that the root group can't reach either.
 fn silent_voters(from: &Report, shard: &Report) -> Option<Finding> {
     let machine = |id: &str| from.members.iter().find(|it| it.id == id);
     let is_there = |id: &str| machine(id).is_some_and(|it| it.alive || !it.voter);
-    // A new leader has heard nobody yet, but its links are up.
+    // A new leader has not heard from any member yet, although its links are up.
     let silent = shard.members.iter().filter(|it| it.voter && it.silent_ms > 0 && is_there(&it.id));
     let silent = Vec::from_iter(silent.map(|it| it.id.as_str())).join(", ");
     let Finding { state, found, .. } = rules::voters(shard);
@@ -119,7 +120,7 @@ fn silent_voters(from: &Report, shard: &Report) -> Option<Finding> {
         .then(|| Finding::new("shard voters", state, found, advice))
 }
 
-/// How the voters of a shard differ from those of its placement, or else of the root.
+/// Reports how a shard's voters differ from its placement, or else from the root group's voters.
 fn votes(from: &Report, shard: &Shard) -> Option<Finding> {
     let [of_root, own] = [from, &shard.own].map(|group| {
         BTreeSet::from_iter(group.members.iter().filter(|it| it.voter).map(|it| it.id.as_str()))
@@ -138,12 +139,12 @@ fn votes(from: &Report, shard: &Shard) -> Option<Finding> {
     })
 }
 
-/// What is amiss with the member of `shard` on the node that has sent `report`.
+/// Returns any problem with the replica of `shard` on the node that sent `report`.
 fn of_member(report: &Report, shard: &Shard) -> Option<Finding> {
     let (id, own) = (&report.id, &shard.own);
     let what = format!("{id} shards");
     if let Some(why) = shard.trouble(report) {
-        // A machine that has just joined waits, too.
+        // Waiting is normal for a node that has just joined, so it is only advice.
         let state = if own.waits_for.is_empty() { State::Wrong } else { State::Advice };
         return Some(Finding::new(
             &what,
@@ -157,7 +158,8 @@ fn of_member(report: &Report, shard: &Shard) -> Option<Finding> {
     (finding.state != State::Well && !is_told).then_some(Finding { what, ..finding })
 }
 
-/// The shard with the most, what it has and the average of the others, if it stands out.
+/// Returns the shard with the largest amount, that amount, and the other shards' average, if the
+/// shard is an outlier.
 fn outlier(amounts: &[(ShardId, u64)], notable: u64) -> Option<(ShardId, u64, u64)> {
     let (shard, most) = *amounts.iter().max_by_key(|(_, amount)| *amount)?;
     let rest = amounts.iter().map(|(_, amount)| amount).sum::<u64>() - most;
@@ -190,10 +192,10 @@ fn sizes(best: &[&Shard]) -> Option<Finding> {
     Some(Finding::new("shard sizes", State::Advice, found, advice))
 }
 
-/// The shards that will soon have no room for the copy that a split makes.
+/// Reports the shards that will soon be too large for the in-memory copy that a split makes.
 fn large(from: &Report, best: &[&Shard]) -> Option<Finding> {
     let limit = from.memory.1;
-    // With the disk engine, the data is not what takes memory.
+    // Skip shards on the disk engine, whose data size differs from their memory usage.
     let is_large = |it: &&&Shard| it.data_bytes == it.own.memory.0 && it.data_bytes > limit / 3;
     let large = Vec::from_iter(best.iter().filter(is_large).map(|it| it.shard));
     (limit > 0 && !large.is_empty() && !from.can_evict && from.changes.is_empty()).then(|| {

@@ -8,15 +8,16 @@ use super::finding::{Finding, State};
 use super::report::{Member, Report};
 use super::shard::Shard;
 
-/// More machines than this are not named one by one.
+/// The maximum number of nodes that a finding lists by name.
 pub(super) const NAMED_MAX: usize = 6;
-/// About what an empty member takes.
+/// The approximate footprint of an empty shard replica.
 const MEMBER_BYTES: u64 = 16 << 20;
 
 const BALANCE: &str = "run `quorate shard balance` to spread the shards over the nodes that have \
                        free capacity, or `quorate shard balance --dry-run` to preview the moves";
 
-/// The findings of `from`, which knows the `best` view of each shard.
+/// Returns the findings about shard distribution according to `from`. `best` has the best view of
+/// each shard.
 pub(super) fn findings(from: &Report, best: &[&Shard]) -> Vec<Finding> {
     const WHAT: &str = "splits and moves";
     let advice = "splits and moves resume automatically once the cause is fixed. `quorate shard \
@@ -39,7 +40,7 @@ pub(super) fn findings(from: &Report, best: &[&Shard]) -> Vec<Finding> {
     findings
 }
 
-/// The machines that may vote in shards.
+/// Returns the reachable nodes that may vote in shards.
 fn hosts(from: &Report) -> Vec<&Member> {
     let may_vote = |it: &&Member| {
         let policy = from.policy.as_ref();
@@ -48,12 +49,12 @@ fn hosts(from: &Report) -> Vec<&Member> {
     from.members.iter().filter(|it| it.alive).filter(may_vote).collect()
 }
 
-/// Whether some machine has much more than another. Shards weigh as they do in a balance.
+/// Checks whether one node holds much more than another. Shards are weighted as in a balance.
 fn machines(from: &Report, best: &[&Shard]) -> Option<Finding> {
     const WHAT: &str = "machines";
     let hosts = hosts(from);
     if best.iter().all(|it| it.placement.is_empty()) {
-        // Five voters, or one spare, are there to survive failures.
+        // Up to five voters, or the policy's voters plus one spare, serve fault tolerance.
         let needed = from.policy.as_ref().map_or(5, |policy| policy.voters + 1);
         let found = format!("each of the {} nodes stores every shard", hosts.len());
         return (hosts.len() > needed).then(|| Finding::new(WHAT, State::Advice, found, BALANCE));
@@ -71,7 +72,7 @@ fn machines(from: &Report, best: &[&Shard]) -> Option<Finding> {
     let counts = || loads.iter().map(|((_, count, _), _)| *count);
     let mut pairs = loads.iter().flat_map(|light| loads.iter().rev().map(move |it| (light, it)));
     let uneven = pairs.find(|(((light, ..), one), ((heavy, count, _), other))| {
-        // Zones with fewer machines have fuller ones.
+        // Compare loads only within a zone, because a zone with fewer nodes has more load per node.
         (*light == 0 && *count > 1) || (one.zone == other.zone && *heavy > light + 2 * heaviest)
     });
     if let Some((((_, few, less), one), ((_, many, more), other))) = uneven {
@@ -90,8 +91,8 @@ fn machines(from: &Report, best: &[&Shard]) -> Option<Finding> {
     Some(Finding::well(WHAT, format!("each node votes in {each} of the {} shards", best.len())))
 }
 
-/// What the machine of `report` lacks, if it is a learner or a standby. Those get shards whether
-/// they have room or not.
+/// Reports whether a learner or standby is unable to hold all shards. Such nodes receive shards
+/// regardless of their capacity.
 pub(super) fn learner(report: &Report, best: &[&Shard]) -> Option<Finding> {
     let (id, limit) = (&report.id, report.memory.1);
     let is_unplaced = |it: &Shard| !it.placement.is_empty() && !it.placement.contains(id);
@@ -121,14 +122,14 @@ pub(super) fn learner(report: &Report, best: &[&Shard]) -> Option<Finding> {
     Some(Finding::new(&format!("{id} room"), State::Advice, found, advice))
 }
 
-/// The least and the most of `counts`, for people.
+/// Formats the range of `counts`, such as `2 to 5`.
 pub(super) fn span(counts: impl Iterator<Item = usize> + Clone) -> Option<String> {
     let (least, most) = (counts.clone().min()?, counts.max()?);
     Some(if least == most { least.to_string() } else { format!("{least} to {most}") })
 }
 
-/// The shards that the loss of one zone would stop. With fewer than three zones, all are, and the
-/// root's finding says so.
+/// Reports the shards that the loss of one zone would stop. With fewer than three zones that
+/// applies to all shards, which the root group's finding already reports.
 fn zones(from: &Report, best: &[&Shard]) -> Vec<Finding> {
     let hosts = hosts(from);
     let mut zones = Vec::from_iter(hosts.iter().map(|it| &it.zone).filter(|it| !it.is_empty()));
@@ -153,8 +154,8 @@ fn zones(from: &Report, best: &[&Shard]) -> Vec<Finding> {
 mod tests {
     use super::*;
 
-    /// What is found in a cluster whose machines a, b, ... are in `zones`, and whose shards have
-    /// the voters `placement`.
+    /// Returns the findings for a cluster whose nodes a, b, ... are in `zones`, and whose shards
+    /// have the voters in `placement`.
     fn found(zones: &str, placement: &[&str], more: &str) -> Vec<String> {
         let machine = |(name, zone)| format!("member1:id={name},spare=1,alive=1,zone={zone}\n");
         let shard =

@@ -25,7 +25,7 @@ impl Serialize for Binary {
         if let Ok(text) = str::from_utf8(&self.0) {
             return serializer.serialize_str(text);
         }
-        // In pieces, because a value whose answer is too large must take no memory.
+        // Stream the base64 text, so that a value whose response is too large allocates no memory.
         let base64 = Base64Display::new(&self.0, &BASE64_STANDARD);
         let mut map = serializer.serialize_map(Some(1))?;
         map.serialize_entry("base64", &format_args!("{base64}"))?;

@@ -145,7 +145,7 @@ pub struct Namespace {
     pub whole: bool,
     /// The shards that store the namespace.
     pub shards: Vec<u16>,
-    /// A description for people.
+    /// A human-readable description.
     pub text: String,
 }
 
@@ -178,7 +178,7 @@ pub struct Split {
     /// The prefixes of the new namespace, if the split creates one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub prefixes: Option<Prefixes>,
-    /// Those prefixes as text.
+    /// The new namespace's prefixes as text.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub namespace_label: Option<String>,
 }
@@ -202,7 +202,7 @@ impl From<&shards::Split> for Split {
 pub struct Progress {
     /// `planned`, `copying`, `forking` or `cleaning`.
     pub step: String,
-    /// A description for people.
+    /// A human-readable description.
     pub text: String,
     /// The new replicas, during the step `copying`.
     pub learners: Vec<Learner>,
@@ -239,7 +239,7 @@ pub struct Move {
     pub to: Option<String>,
     /// False while the move is queued.
     pub begun: bool,
-    /// A description for people.
+    /// A human-readable description.
     pub text: String,
 }
 

@@ -32,7 +32,8 @@ pub struct Group {
     pub writes: u64,
     /// Some of the clients that sent the requests.
     pub clients: Vec<Client>,
-    /// The command that splits the group off. The command assumes those of the earlier groups.
+    /// The command that splits the group off. It assumes that the earlier groups' commands have
+    /// run.
     pub command: Option<String>,
     /// Why the group has no command, or why a cache is not spread.
     pub note: Option<String>,
