@@ -110,7 +110,7 @@ mod tests {
     }
 
     #[test]
-    fn with_a_policy_it_says_what_that_lacks() {
+    fn with_a_policy_the_doctor_reports_unmet_requirements() {
         let members = ["lag=0", "lag=0", "alive=0", "voter=0,spare=1,alive=0", "voter=0"];
         let expected = [
             "the voter n3 is unreachable, and no spare can replace it",

@@ -360,7 +360,7 @@ mod tests {
     }
 
     #[test]
-    fn the_advice_to_split_names_the_way_back() {
+    fn the_advice_to_split_says_how_to_undo_it() {
         let advice = why_uneven(ShardId::FIRST, &[]);
         assert!(advice.contains("`quorate backup restore --unsharded`"), "{advice}");
     }

@@ -169,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn a_balance_is_advised_only_if_it_would_help_and_none_is_under_way() {
+    fn a_balance_is_advised_only_if_it_would_help_and_none_is_in_progress() {
         let (same, even) = (["a,b,c"; 2], ["a,b,c", "d,e,f"]);
         assert_eq!(found("xxxx", &["", ""], ""), [""; 0]);
         assert_eq!(
