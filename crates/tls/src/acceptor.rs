@@ -22,7 +22,7 @@ type Served = (Arc<ServerConfig>, Vec<Certificate>);
 /// Accepts TLS connections of clients. Clones share the same certificates.
 #[derive(Clone)]
 pub struct Acceptor {
-    /// Each handshake locks this for a moment; commands never do.
+    /// The current configuration. Each handshake locks it briefly, but commands never do.
     current: Shared<Served>,
     handshakes: Handshakes,
     user: Option<UserField>,
@@ -41,7 +41,7 @@ impl Acceptor {
     /// Reads `files`. [`Watched::renew`] will then watch them.
     ///
     /// # Errors
-    /// [`TlsError`].
+    /// Returns a [`TlsError`] if a certificate or key file is unreadable or invalid.
     pub fn new(env: &Env, files: Files) -> Result<(Self, Watched), TlsError> {
         let user = files.clients.as_ref().and_then(|clients| clients.user);
         let (current, watched) = Watched::new(files.paths(), move |contents| {
@@ -62,7 +62,7 @@ impl Acceptor {
         self.refused.due(self.clock.now())
     }
 
-    /// Does the handshake with a client.
+    /// Performs the TLS handshake with a client.
     ///
     /// # Errors
     /// The client does not speak TLS, supports nothing that we support, or has no certificate that

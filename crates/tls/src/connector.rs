@@ -25,7 +25,7 @@ pub struct Connector {
     config: Arc<ClientConfig>,
     verifier: Server,
     name: Option<String>,
-    /// The only address at which a certificate must have `name`; `None`: all.
+    /// The only address whose certificate must contain `name`, or `None` for all addresses.
     named_addr: Option<String>,
 }
 
@@ -34,7 +34,8 @@ impl Connector {
     /// certificate of `pair` to servers that ask for one.
     ///
     /// # Errors
-    /// [`TlsError`].
+    /// Returns a [`TlsError`] if a file is unreadable or invalid, or the host has no CA
+    /// certificates.
     pub fn new(ca: Option<&Path>, pair: Option<&Pair>) -> Result<Self, TlsError> {
         let provider = provider();
         let trust = match ca {
@@ -67,15 +68,15 @@ impl Connector {
         Self { name: Some(name.into()), named_addr: None, ..self }
     }
 
-    /// Expects this name in the certificate of the server at `addr`. Other servers may have this
-    /// name or that of their address: the members of a cluster share a certificate, or each has its
-    /// own.
+    /// Expects `name` in the certificate of the server at `addr`. Other servers may present either
+    /// that name or their own host name, because the members of a cluster may share a certificate
+    /// or each have their own.
     #[must_use]
     pub fn named_at(self, addr: impl Into<String>, name: impl Into<String>) -> Self {
         Self { name: Some(name.into()), named_addr: Some(addr.into()), ..self }
     }
 
-    /// Asks servers for this protocol (ALPN), as gRPC demands.
+    /// Requests this application protocol through ALPN, as gRPC requires.
     #[must_use]
     pub fn asking_for(mut self, protocol: &[u8]) -> Self {
         Arc::make_mut(&mut self.config).alpn_protocols = vec![protocol.to_vec()];
@@ -92,7 +93,8 @@ impl Connector {
         Arc::new(config)
     }
 
-    /// Does the handshake with the server at `addr` (`host:port`). `stream` is a connection to it.
+    /// Performs the TLS handshake over `stream`, a connection to the server at `addr`
+    /// (`host:port`).
     ///
     /// # Errors
     /// The server does not speak TLS, or its certificate is not trusted or has another name.
@@ -152,7 +154,8 @@ impl std::fmt::Debug for Secured {
 }
 
 impl Secured {
-    /// Connects through `net`, and then does the handshake with `connector`.
+    /// Creates a network that connects through `net`, and then performs the handshake with
+    /// `connector`.
     pub fn new(net: Arc<dyn Net>, connector: Connector) -> Self {
         Self { net, connector }
     }

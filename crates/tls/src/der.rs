@@ -15,7 +15,7 @@ pub(crate) fn element(der: &[u8], tag: u8) -> Option<(&[u8], &[u8])> {
     if length < 0x80 {
         return rest.split_at_checked(usize::from(length));
     }
-    // The length itself takes so many bytes.
+    // In the long form, the low seven bits give the number of bytes that encode the length.
     let (length, rest) = rest.split_at_checked(usize::from(length & 0x7f))?;
     if length.len() > 4 {
         return None;

@@ -118,12 +118,12 @@ impl Files {
     }
 }
 
-/// What a client may ask for (ALPN), in the order of our choice. gRPC's clients insist on `h2`.
-/// Browsers and curl offer it too, but our paths are served only with HTTP/1.
+/// The ALPN protocols, in order of preference. gRPC clients require `h2`. Browsers and curl offer
+/// it too, but the HTTP API is served only over HTTP/1.
 const APPLICATION_PROTOCOLS: [&str; 3] = ["http/1.1", "http/1.0", "h2"];
 
-/// The encryption algorithms. Every build of Quorate has to compile their C code, and that of
-/// `ring` compiles by far the fastest.
+/// Returns the cryptography provider. Every build of Quorate must compile the provider's C code,
+/// and `ring` compiles by far the fastest.
 #[expect(deprecated, reason = "it has no post-quantum key exchange: docs/design/security.md")]
 pub(crate) fn provider() -> Arc<CryptoProvider> {
     Arc::new(ring::default_provider())
@@ -134,8 +134,9 @@ fn certificates(path: &Path, text: &[u8]) -> Result<Vec<CertificateDer<'static>>
     pem::all(path, text, "certificate")
 }
 
-/// The names of the certificate in a file, and when the first of its chain expires. `None` if none
-/// of them has a readable date; `rustls` may still accept them.
+/// Reads the host names of the certificate in a file, and the earliest expiry time in its chain.
+/// Returns `None` if no certificate has a readable date, although `rustls` may still accept the
+/// chain.
 pub(crate) fn certificate(path: &Path, text: &[u8]) -> Result<Option<Certificate>, TlsError> {
     let chain = certificates(path, text)?;
     let names = chain.first().map(names::hosts).unwrap_or_default();
@@ -159,7 +160,8 @@ pub(crate) fn trusting(roots: RootCertStore) -> Trust {
     Trust { roots: Arc::new(roots), algorithms: provider().signature_verification_algorithms.all }
 }
 
-/// Chooses a certificate by the name that the client asks for. Each comes with its names.
+/// Selects a certificate by the host name that the client requests. Each certificate is stored with
+/// its names.
 #[derive(Debug)]
 struct ByName(Vec<(Vec<String>, Arc<CertifiedKey>)>);
 

@@ -25,7 +25,7 @@ pub(crate) fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Runs `job` on `lane`, and returns its result.
+/// Runs `job` on the worker thread `lane`, and returns its result.
 pub(crate) async fn on_lane<T: Send + 'static>(
     lane: &Mutex<Box<dyn Lane>>,
     job: impl FnOnce() -> T + Send + 'static,
@@ -38,20 +38,20 @@ pub(crate) async fn on_lane<T: Send + 'static>(
 async fn result<T>(outcome: oneshot::Receiver<T>) -> T {
     match outcome.await {
         Ok(outcome) => outcome,
-        // A lane runs every submitted job, unless one of them panics.
+        // The worker runs every submitted job, unless one of the jobs panics.
         Err(_) => std::future::pending().await,
     }
 }
 
-/// Whether a handshake is new to the lane.
+/// Whether a job is the first step of a handshake or a later step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Turn {
     First,
     Later,
 }
 
-/// A lane for handshakes, which take several turns each. Those that have begun go first. If they
-/// had to wait behind thousands of new ones, all would reach their time limit, and none would
+/// A worker thread for handshakes, which take several steps each. Handshakes in progress have
+/// priority. If they had to wait behind thousands of new ones, all would time out and none would
 /// finish.
 #[derive(Clone)]
 pub(crate) struct Handshakes(Arc<HandshakeQueue>);
@@ -68,7 +68,8 @@ impl Handshakes {
         Self(Arc::new(HandshakeQueue { lane: Mutex::new(lane), first, later }))
     }
 
-    /// Runs `job`, and returns its result. If the caller gives up before that, `job` never runs.
+    /// Runs `job` on the worker, and returns its result. If the caller is cancelled first, `job`
+    /// never runs.
     pub(crate) async fn run<T: Send + 'static>(
         &self,
         turn: Turn,
@@ -82,7 +83,7 @@ impl Handshakes {
         });
         let queue = if turn == Turn::First { &self.0.first } else { &self.0.later };
         locked(queue).push_back(job);
-        // Not a strong reference: the lane must not keep itself alive.
+        // Use a weak reference, so that the worker does not keep itself alive.
         let waiting = Arc::downgrade(&self.0);
         locked(&self.0.lane).submit(Box::new(move || {
             let Some(waiting) = waiting.upgrade() else { return };
@@ -100,7 +101,7 @@ impl Handshakes {
 /// The TLS state after a handshake, and its connection.
 pub(crate) type Finished = (Box<Connection>, Wire);
 
-/// Does the handshake of `tls`, as a client or as a server.
+/// Performs the handshake of `tls`, as a client or as a server.
 ///
 /// # Errors
 /// [`io::ErrorKind::InvalidData`] if the other side does not speak TLS, or one side refuses the
@@ -158,7 +159,7 @@ mod tests {
                     order.borrow_mut().push(name);
                 }));
             };
-            // The lane is busy until all others are waiting.
+            // Keep the worker busy until all other jobs are queued.
             let (is_busy, mut busy) = oneshot::channel();
             let job = move || {
                 is_busy.send(()).unwrap();
@@ -174,7 +175,7 @@ mod tests {
             start("begun", Turn::Later, Box::new(|| ()));
             quorate_env::tasks::yield_now().await;
             {
-                // Its caller gives up, so this job must not run.
+                // This job's caller is cancelled, so the job must not run.
                 let mut abandoned =
                     pin!(handshakes.run(Turn::Later, || -> () { panic!("it ran") }));
                 let polled = poll_fn(|cx| Poll::Ready(abandoned.as_mut().poll(cx).is_pending()));

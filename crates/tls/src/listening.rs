@@ -147,7 +147,7 @@ impl Listener for Secure {
     }
 }
 
-/// The steps before the first byte for us can be read.
+/// A future that detects TLS, performs any handshake, and returns the stream for application data.
 type Open = Pin<Box<dyn Future<Output = io::Result<Box<dyn Stream>>> + Send>>;
 
 /// A connection that detects its protocol when it is first read.
@@ -191,7 +191,7 @@ impl Opening {
     }
 }
 
-/// As [`opened`], and logs failures: a warning once a minute at most.
+/// Like [`opened`], and logs failures, with at most one warning per minute.
 async fn told(
     stream: Box<dyn Stream>,
     acceptor: Acceptor,
@@ -279,8 +279,8 @@ impl AsyncWrite for Opening {
         match self.get_mut() {
             Self::Done(stream) => Pin::new(stream).poll_shutdown(cx),
             Self::New { stream, .. } => Pin::new(stream).poll_shutdown(cx),
-            // Nothing was sent, so there is nothing to end. The connection is closed when it is
-            // dropped.
+            // Nothing was sent, so there is nothing to shut down. Dropping the connection closes
+            // it.
             Self::Begun { .. } => Poll::Ready(Ok(())),
         }
     }

@@ -60,7 +60,7 @@ impl MemberFiles {
     /// Encrypts connections with these files. A task in `env` watches them.
     ///
     /// # Errors
-    /// [`TlsError`].
+    /// Returns a [`TlsError`] if a certificate or key file is unreadable or invalid.
     pub fn cipher(self, env: &Env, renewal: Renewal) -> Result<Arc<dyn Cipher>, TlsError> {
         let (members, watched) = Members::with_files(env, self)?;
         env.tasks.spawn(Box::pin(watched.renew(env.clone(), renewal)));
@@ -73,9 +73,9 @@ struct Roles {
     shows: Shown,
     requires_certificates: bool,
     server: Arc<ServerConfig>,
-    /// For acceptors that show a key.
+    /// The client configuration for members that present a raw public key.
     to_key: Arc<ClientConfig>,
-    /// For acceptors that show a certificate.
+    /// The client configuration for members that present a certificate.
     to_certificate: Arc<ClientConfig>,
     certificates: Vec<Certificate>,
 }
@@ -84,7 +84,7 @@ struct Roles {
 #[derive(Clone)]
 pub struct Members {
     roles: Shared<Arc<Roles>>,
-    /// Not the lane for clients, because thousands of them may be waiting there.
+    /// A separate worker from the one for client handshakes, where thousands may be queued.
     handshakes: Handshakes,
 }
 
@@ -147,7 +147,8 @@ impl Cipher for Members {
                 Shown::Certificate => Arc::clone(&roles.to_certificate),
             };
             let name = ServerName::try_from(NAME).map_err(io::Error::other)?;
-            // Creating the connection generates keys, so it runs on the lane, off the loop.
+            // Creating the connection generates keys, so run it on the worker instead of the event
+            // loop.
             let tls = handshakes.run(Turn::First, || ClientConnection::new(config, name)).await;
             encrypted(shake(&handshakes, stream, tls.map_err(failed)?).await?)
         })
@@ -233,7 +234,7 @@ fn server(
     Ok(Arc::new(without_sessions(config)))
 }
 
-/// Links last for days, so remembering sessions gains nothing.
+/// Disables session tickets. Links between members last for days, so resumption gains nothing.
 fn without_sessions(mut config: ServerConfig) -> ServerConfig {
     config.send_tls13_tickets = 0;
     config

@@ -16,9 +16,9 @@ use crate::x509::Fields;
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Pair {
-    /// The certificate, followed by the intermediate ones up to the CA.
+    /// The file with the certificate, followed by the intermediate certificates up to the CA.
     pub certificate: PathBuf,
-    /// Its private key.
+    /// The file with the certificate's private key.
     pub key: PathBuf,
 }
 
@@ -47,7 +47,7 @@ impl Pair {
             let public = match (Fields::of_version_1(der), ParsedCertificate::try_from(der)) {
                 (Some(fields), _) => fields.whole_key.to_vec(),
                 (None, Ok(parsed)) => parsed.subject_public_key_info().to_vec(),
-                // Only the clients read the intermediate ones.
+                // Ignore an unparsable intermediate certificate, because only clients read those.
                 (None, Err(_)) if at > 0 => continue,
                 (None, Err(error)) => {
                     return Err(TlsError::unusable(&self.certificate, explain(&error)));

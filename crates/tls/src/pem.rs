@@ -6,8 +6,7 @@ use rustls::pki_types::pem::PemObject;
 
 use crate::error::TlsError;
 
-/// Reads a text file as editors save it: with a byte-order mark, spaces, or the line ends of
-/// another system.
+/// Reads a text file, and removes a byte-order mark, surrounding spaces and foreign line endings.
 #[expect(clippy::disallowed_methods, reason = "it is the operator's file, and no node's data")]
 pub(crate) fn read(path: &Path) -> Result<Vec<u8>, TlsError> {
     let bytes =
@@ -34,10 +33,10 @@ pub(crate) fn all<T: PemObject>(
     }
 }
 
-/// The name of the kind for private keys.
+/// The name for private keys in error messages.
 pub(crate) const KEY: &str = "private key";
 
-/// The common reasons why a file that was meant to have a `what` has none.
+/// Diagnoses the common reasons why a file lacks the expected kind of content, `what`.
 fn mistake(text: &[u8], what: &str) -> Option<&'static str> {
     let has = |part: &str| text.windows(part.len()).any(|window| window == part.as_bytes());
     Some(match text {

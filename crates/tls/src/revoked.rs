@@ -23,7 +23,7 @@ use crate::x509::{Algorithms, CERTIFICATE_ISSUER, Extensions, Fields, Signed};
 /// The tag of the extensions of a list.
 const EXTENSIONS: u8 = 0xa0;
 
-/// What the lists say.
+/// The certificates that the revocation lists revoke.
 #[derive(Debug, Default)]
 pub(crate) struct Revoked {
     /// The serial numbers of revoked certificates, by the name of their CA.
@@ -34,9 +34,9 @@ pub(crate) struct Revoked {
 }
 
 impl Revoked {
-    /// Reads all lists in the file. Those of a CA in `trust` must have its signature.
-    /// Those of intermediate CAs can't be checked here, and count because the operator has
-    /// given them.
+    /// Reads all lists in the file. A list from a CA in `trust` must have that CA's signature.
+    /// Lists from intermediate CAs can't be verified here, and are accepted because the operator
+    /// has supplied them.
     pub(crate) fn read(path: &Path, text: &[u8], trust: &Trust) -> Result<Self, TlsError> {
         let mut revoked = Self::default();
         let lists = pem::all::<CertificateRevocationListDer<'_>>(path, text, "revocation list")?;
@@ -50,8 +50,8 @@ impl Revoked {
         Ok(revoked)
     }
 
-    /// Notes which of the `trusted` CAs are revoked. Their file often has intermediate
-    /// ones, and a client need not show those.
+    /// Records which of the `trusted` CAs are revoked. The CA file often contains intermediate CAs,
+    /// which a client need not present.
     pub(crate) fn distrust(&mut self, trusted: &[CertificateDer<'_>], trust: &Trust) {
         self.algorithms = trust.algorithms;
         let all = trusted.iter().filter_map(|der| Fields::parse(der));
@@ -63,8 +63,8 @@ impl Revoked {
         }
     }
 
-    /// True if a list names the certificate, or a revoked CA has signed it. The name of that
-    /// CA is not enough: its successor may have the same.
+    /// Returns true if a list contains the certificate, or a revoked CA has signed it. Matching the
+    /// CA's name is not enough, because the CA's successor may have the same name.
     fn has(&self, fields: &Fields<'_>) -> bool {
         let namesakes = self.revoked_cas.iter().filter(|(name, _)| name == fields.issuer);
         self.serials.get(fields.issuer).is_some_and(|serials| serials.contains(fields.serial))
@@ -98,7 +98,7 @@ impl<'a> List<'a> {
         let (_algorithm, rest) = element(after_optional(signed.body, INTEGER), SEQUENCE)?;
         let (issuer, rest) = element(rest, SEQUENCE)?;
         let (_issued, rest) = validity::time(rest)?;
-        // A list that is overdue still counts: without it, its certificates would be valid again.
+        // An expired list still applies. Otherwise, its revoked certificates would be valid again.
         let rest = validity::time(rest).map_or(rest, |(_next, rest)| rest);
         let (entries, rest) = element(rest, SEQUENCE).unwrap_or((&[], rest));
         let entry = |entry| {
@@ -109,7 +109,7 @@ impl<'a> List<'a> {
         after_optional(rest, EXTENSIONS).is_empty().then_some(Self { signed, issuer, entries })
     }
 
-    /// Says why the list can't be used, if so.
+    /// Checks that the list is usable, and returns the reason if it is not.
     fn check(&self, trust: &Trust) -> Result<(), &'static str> {
         if self.entries.iter().any(|(_, more)| more.get(CERTIFICATE_ISSUER).is_some()) {
             return Err(

@@ -19,7 +19,7 @@ pub(crate) struct TlsStream {
     wire: Wire,
     /// A task waits to write, and will be woken when the connection accepts more bytes.
     is_blocked: bool,
-    /// The other side was told that we send nothing more.
+    /// True once the peer has been notified that this side sends no more data.
     has_closed: bool,
     certified_names: Vec<String>,
 }
@@ -49,7 +49,7 @@ impl TlsStream {
         put: impl Fn(&mut rustls::Writer<'_>) -> io::Result<usize>,
     ) -> Poll<io::Result<usize>> {
         loop {
-            // Zero while the limit of unsent bytes is reached.
+            // This is zero while the buffer of unsent bytes is full.
             let taken = put(&mut self.tls.writer())?;
             match self.poll_send(cx) {
                 Poll::Ready(Err(error)) => return Poll::Ready(Err(error)),
@@ -83,8 +83,8 @@ impl AsyncRead for TlsStream {
                     return Poll::Ready(Ok(()));
                 }
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
-                // Many clients disconnect without the TLS message for it. Nobody gains by cutting a
-                // connection: an incomplete command is not executed.
+                // Many clients disconnect without `close_notify`. Truncating a connection gains an
+                // attacker nothing, because an incomplete command is not executed.
                 Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => {
                     return Poll::Ready(Ok(()));
                 }

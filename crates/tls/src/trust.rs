@@ -48,7 +48,7 @@ pub(crate) struct Trust {
     pub(crate) algorithms: Algorithms<'static>,
 }
 
-/// What the other side has shown, and when.
+/// The certificates that the peer has presented, and the time at which to verify them.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Chain<'a> {
     pub(crate) own: &'a CertificateDer<'a>,
@@ -125,7 +125,7 @@ fn check_time(fields: &Fields<'_>, time: UnixTime) -> Result<(), Error> {
     Ok(())
 }
 
-/// A certificate that names no purposes is for all.
+/// Checks the extended key usage. A certificate without that extension is valid for any purpose.
 fn check_purpose(fields: &Fields<'_>, side: Side) -> Result<(), Error> {
     let Some(value) = fields.extensions.get(EXTENDED_KEY_USAGE) else { return Ok(()) };
     let purposes = element(value, SEQUENCE).and_then(|(all, _)| elements(all, OID));
@@ -135,7 +135,7 @@ fn check_purpose(fields: &Fields<'_>, side: Side) -> Result<(), Error> {
     Err(CertificateError::InvalidPurpose.into())
 }
 
-/// Checks that the other side of a handshake of TLS 1.2 owns the key of its certificate.
+/// Checks that the peer in a TLS 1.2 handshake owns the key of its certificate.
 pub(crate) fn check_tls12_signature(
     message: &[u8],
     shown: &CertificateDer<'_>,
@@ -151,7 +151,7 @@ pub(crate) fn check_tls12_signature(
     Ok(HandshakeSignatureValid::assertion())
 }
 
-/// The same for TLS 1.3.
+/// Checks that the peer in a TLS 1.3 handshake owns the key of its certificate.
 pub(crate) fn check_tls13_signature(
     message: &[u8],
     shown: &CertificateDer<'_>,

@@ -14,7 +14,7 @@ const SET: u8 = 0x31;
 const COMMON_NAME: [u8; 3] = [0x55, 0x04, 0x03];
 /// UTF8String, PrintableString and IA5String. Other string types are not UTF-8.
 const STRINGS: [u8; 3] = [0x0c, 0x13, 0x16];
-/// Further names of a certificate are ignored.
+/// The maximum number of names read from a certificate. Further names are ignored.
 const NAMES_MAX: usize = 16;
 
 /// The field of a client's certificate that names its user.
@@ -47,7 +47,8 @@ impl UserField {
     }
 }
 
-/// `None` unless there is exactly one: of several, the CA may have checked another one.
+/// Returns the subject's common name if there is exactly one. With several, the CA may have
+/// verified a different name than the one used here.
 pub(crate) fn common_name(mut subject: &[u8]) -> Option<&str> {
     let mut found = None;
     while !subject.is_empty() {

@@ -78,7 +78,7 @@ impl Watched {
     /// invalid, or only some files have been replaced, the old certificates stay in use.
     pub async fn renew(self, env: Env, renewal: Renewal) {
         let Self { paths, mut contents, take_over } = self;
-        // Not on the thread of the handshakes, because a file system can hang.
+        // Use a separate thread from the handshakes, because file I/O can hang.
         let lane = Mutex::new(env.tasks.background_lane("tls-files"));
         let mut asked = renewal.0.subscribe();
         let mut complaint = String::new();

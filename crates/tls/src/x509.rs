@@ -22,7 +22,7 @@ const VERSION: u8 = 0xa0;
 const UNIQUE_IDS: [u8; 2] = [0x81, 0x82];
 const EXTENSIONS: u8 = 0xa3;
 
-/// The name of an extension.
+/// The object identifier (OID) of an extension.
 pub(crate) type Extension = [u8; 3];
 pub(crate) const ALTERNATIVE_NAMES: Extension = [0x55, 0x1d, 17];
 const BASIC_CONSTRAINTS: Extension = [0x55, 0x1d, 19];
@@ -30,7 +30,7 @@ pub(crate) const CERTIFICATE_ISSUER: Extension = [0x55, 0x1d, 29];
 pub(crate) const NAME_CONSTRAINTS: Extension = [0x55, 0x1d, 30];
 pub(crate) const EXTENDED_KEY_USAGE: Extension = [0x55, 0x1d, 37];
 
-/// The ways to check a signature.
+/// The supported signature verification algorithms.
 pub(crate) type Algorithms<'a> = &'a [&'static dyn SignatureVerificationAlgorithm];
 
 /// A certificate or a revocation list, with its signature.
@@ -38,7 +38,7 @@ pub(crate) type Algorithms<'a> = &'a [&'static dyn SignatureVerificationAlgorith
 pub(crate) struct Signed<'a> {
     /// The fields that are signed.
     pub(crate) body: &'a [u8],
-    /// The same with their tag and length.
+    /// The signed fields, including their DER tag and length.
     message: &'a [u8],
     algorithm: &'a [u8],
     signature: &'a [u8],
@@ -53,8 +53,8 @@ impl<'a> Signed<'a> {
         Some(Self { body: element(message, SEQUENCE)?.0, message, algorithm, signature })
     }
 
-    /// Checks that the owner of one of `keys` has signed it. Several CAs may have the same
-    /// name. Without a key, the issuer is unknown.
+    /// Checks that the signature was made with one of `keys`. There can be several, because CAs may
+    /// share a name. If `keys` is empty, the issuer is reported as unknown.
     pub(crate) fn verify(
         &self,
         keys: impl IntoIterator<Item: AsRef<[u8]>>,
@@ -113,17 +113,18 @@ impl<'a> Extensions<'a> {
 #[derive(Clone, Debug)]
 pub(crate) struct Fields<'a> {
     pub(crate) signed: Signed<'a>,
-    /// It has no extensions. `openssl x509 -req` makes these unless it is given some.
+    /// True for a version 1 certificate, which has no extensions. `openssl x509 -req` creates these
+    /// unless extensions are specified.
     pub(crate) is_version_1: bool,
     pub(crate) serial: &'a [u8],
     pub(crate) issuer: &'a [u8],
-    /// Unix seconds.
+    /// The start of the validity period, in Unix seconds.
     pub(crate) begins_s: i64,
     pub(crate) expires_s: i64,
     pub(crate) subject: &'a [u8],
-    /// The public key and its kind.
+    /// The public key and its algorithm.
     pub(crate) key: &'a [u8],
-    /// The same with its tag and length.
+    /// The same bytes as `key`, including their DER tag and length.
     pub(crate) whole_key: &'a [u8],
     pub(crate) extensions: Extensions<'a>,
 }
@@ -165,7 +166,8 @@ impl<'a> Fields<'a> {
         Self::parse(der).filter(|fields| fields.is_version_1)
     }
 
-    /// True if it may sign other certificates. `openssl req -x509` marks every certificate so.
+    /// Returns true if the certificate may sign others. `openssl req -x509` sets this on every
+    /// certificate.
     pub(crate) fn is_ca(&self) -> bool {
         let constraints = self.extensions.get(BASIC_CONSTRAINTS);
         let flag = constraints.and_then(|value| element(element(value, SEQUENCE)?.0, BOOLEAN));

@@ -11,14 +11,14 @@ use crate::trust::{Chain, Trust, check_tls13_signature};
 
 #[derive(Debug)]
 enum Shows {
-    /// Any key.
+    /// Any raw public key.
     Key,
     /// Any certificate, or one that these CAs have signed. Its names are ignored, because
     /// members may move to other addresses.
     Certificate(Option<Trust>),
 }
 
-/// What the other member must show. It must always own the matching private key.
+/// A verifier for another member's credential. The member must always own the matching private key.
 #[derive(Debug)]
 pub(crate) struct Member {
     shows: Shows,

@@ -18,7 +18,7 @@ const NAMES_SHOWN: usize = 5;
 pub(crate) struct Server {
     pub(crate) trust: Trust,
     pub(crate) algorithms: WebPkiSupportedAlgorithms,
-    /// A name that is as good as the one that the handshake asks for.
+    /// An alternative name that is accepted in place of the name that the handshake requests.
     pub(crate) second_name: Option<ServerName<'static>>,
 }
 

@@ -43,7 +43,7 @@ fn a_server_may_have_a_self_signed_certificate_or_one_of_version_1() {
         ("namesake", "self-signed", "has an invalid signature"),
         ("version-1-expired", "plain", "expired on 2020-02-01"),
         ("version-1-limited", "limited", "name constraints"),
-        // Its common name fits, but an intermediate CA has signed it.
+        // The common name matches, but an intermediate CA has signed the certificate.
         ("below", "plain", "no host name in subjectAltName"),
     ] {
         let said = said(meet(files(&[shown]), trusting(ca, None)));
