@@ -86,7 +86,7 @@ fn meet(files: Files, connector: Connector) -> io::Result<Vec<u8>> {
 }
 
 #[test]
-fn what_is_said_arrives_whole_in_both_directions() {
+fn data_arrives_intact_in_both_directions() {
     run(async {
         let (env, network) = (env(), Network::new());
         let (acceptor, _) = Acceptor::new(&env, files(&["server"])).unwrap();
@@ -151,7 +151,7 @@ fn a_client_needs_a_certificate_that_was_not_revoked_where_one_is_required() {
 }
 
 #[test]
-fn whoever_speaks_no_tls_gets_no_further_than_the_handshake() {
+fn a_client_without_tls_fails_the_handshake() {
     run(async {
         let (env, network) = (env(), Network::new());
         let (acceptor, _) = Acceptor::new(&env, files(&["server"])).unwrap();
@@ -166,7 +166,7 @@ fn whoever_speaks_no_tls_gets_no_further_than_the_handshake() {
 }
 
 #[test]
-fn new_files_are_taken_over_as_soon_as_they_belong_together() {
+fn new_files_are_loaded_once_the_certificate_and_key_match() {
     run(async {
         let (env, network) = (env(), Network::new());
         let dir = tempfile::tempdir().unwrap();
@@ -220,7 +220,7 @@ fn wrong_files_are_refused_by_name() {
 }
 
 #[test]
-fn files_may_have_been_saved_elsewhere() {
+fn files_saved_on_other_systems_are_accepted() {
     run(async {
         let dir = tempfile::tempdir().unwrap();
         let other = |name: &str| {
@@ -235,7 +235,7 @@ fn files_may_have_been_saved_elsewhere() {
 }
 
 #[test]
-fn one_port_takes_tls_and_says_so_to_others_where_it_takes_nothing_else() {
+fn a_port_accepts_tls_and_tells_plaintext_clients_if_it_requires_tls() {
     run(async {
         let (env, network) = (env(), Network::new());
         let (acceptor, _) = Acceptor::new(&env, files(&["server"])).unwrap();

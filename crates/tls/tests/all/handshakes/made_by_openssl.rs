@@ -146,7 +146,7 @@ fn a_list_that_its_ca_has_not_signed_is_refused_by_name() {
 }
 
 #[test]
-fn a_name_for_one_address_is_one_of_two_at_the_others() {
+fn other_addresses_accept_the_configured_name_or_their_own() {
     let at = |addr: &str, shown: &str| {
         run(async {
             let (env, network) = (env(), Network::new());
@@ -163,7 +163,7 @@ fn a_name_for_one_address_is_one_of_two_at_the_others() {
 }
 
 #[test]
-fn a_file_that_is_no_pem_is_refused_with_the_way_out() {
+fn a_file_that_is_not_pem_is_rejected_with_advice() {
     let dir = tempfile::tempdir().unwrap();
     let good = std::fs::read_to_string(data("server.pem")).unwrap();
     let path = dir.path().join("given");
