@@ -110,7 +110,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn responses_survive_any_cut() {
+    fn responses_are_parsed_from_chunks_of_any_size() {
         let bytes = b"HTTP/1.1 200 OK\r\nETag: \"77\"\r\nContent-Length: 3\r\n\r\nabc\
             HTTP/1.1 204 No Content\r\netag: \"78\"\r\n\r\n\
             HTTP/1.1 503 Service Unavailable\r\ncontent-length: 25\r\n\r\n{\"outcome\":\"not-applied\"}";

@@ -186,7 +186,7 @@ mod tests {
     }
 
     #[test]
-    fn seed_is_seen_again_by_the_command_that_is_printed() {
+    fn printed_command_reproduces_the_seed() {
         let cut = Cut { faults: vec![0, 2], nodes: 3, sessions: 2, ..Cut::default() };
         let profile =
             |name: &str| Campaign { profile: Some(name.to_owned()), ..Campaign::default() };
@@ -212,7 +212,7 @@ mod tests {
     }
 
     #[test]
-    fn failing_seed_of_a_profile_says_its_profile_also_when_it_was_made_smaller() {
+    fn printed_commands_include_the_profile_even_after_shrinking() {
         // This defect is found soon, and a toy runs fast.
         let (toy, profile) = (Some(Defect::LazySync), Some("power".to_owned()));
         let campaign =

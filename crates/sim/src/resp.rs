@@ -128,7 +128,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn frames_survive_any_cut() {
+    fn frames_are_parsed_from_chunks_of_any_size() {
         let bulk = |text: &str| Frame::Bulk(text.to_owned());
         let frames = [
             Frame::Simple("OK".to_owned()),

@@ -239,7 +239,7 @@ mod tests {
     use crate::fault::{Fault, FaultKind};
 
     #[test]
-    fn cut_is_read_as_it_is_written() {
+    fn cut_round_trips_through_its_text_format() {
         for cut in [
             Cut { faults: vec![1, 7], nodes: 3, sessions: 2, ..Cut::default() },
             Cut { faults: vec![], nodes: 1, sessions: 1, ..Cut::default() },

@@ -213,7 +213,7 @@ impl Three {
 /// a later entry was still in flight. When that entry was acknowledged, raft-rs looked for the
 /// leader among the members and panicked.
 #[test]
-fn a_leader_that_was_removed_takes_what_its_followers_say_about_later_entries() {
+fn a_removed_leader_handles_acknowledgements_of_later_entries() {
     let ending = lived(|env| {
         Box::pin(async move {
             let mut three = Three::new(&env).await;

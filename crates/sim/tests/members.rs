@@ -11,7 +11,7 @@ use quorate_sim::setup::Setup;
 use quorate_sim::world::Recording;
 
 #[test]
-fn real_node_alone_keeps_its_promises() {
+fn a_single_real_node_passes_all_checks() {
     let setup = Setup { nodes: 1, ..Setup::new(boot()) };
     for seed in 0..5 {
         let report = run(seed, &setup, Recording::Digest);
@@ -20,7 +20,7 @@ fn real_node_alone_keeps_its_promises() {
 }
 
 #[test]
-fn three_real_nodes_keep_their_promises() {
+fn three_real_nodes_pass_all_checks() {
     for seed in 0..3 {
         let report = run(seed, &Setup::new(boot()), Recording::Digest);
         assert!(report.is_good(), "seed {seed}: {:#?}", report.judgement.violations);
@@ -45,7 +45,7 @@ fn has(plan: &Plan, kinds: &[FaultKind]) -> bool {
 type Fits = dyn Fn(&Setup, &Plan) -> bool;
 
 #[test]
-fn same_seed_gives_same_bytes_whatever_it_draws() {
+fn runs_are_deterministic_for_every_kind_of_setup() {
     let wanted: [(&str, &Fits); 9] = [
         ("one node", &|setup, _| setup.nodes == 1),
         ("five nodes, leases", &|setup, _| setup.nodes == 5 && setup.lease),

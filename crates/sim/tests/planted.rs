@@ -273,7 +273,7 @@ fn planted_bugs_that_many_seeds_find_are_found() {
 
 /// The `list` and `lease` properties have no planted bugs of their own, so reuse other bugs.
 #[test]
-fn a_list_that_is_not_one_state_and_a_lease_that_ends_early_are_found() {
+fn an_inconsistent_list_and_a_lease_that_ends_early_are_found() {
     for (bug, properties) in
         [(Planted::SnapshotOverlays, &["list"]), (Planted::LeaseClockCountsAgain, &["lease"])]
     {

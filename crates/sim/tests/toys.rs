@@ -24,7 +24,7 @@ fn broken(defect: Defect, seeds: u64) -> BTreeSet<&'static str> {
 }
 
 #[test]
-fn right_toy_passes() {
+fn correct_toy_passes() {
     for seed in 0..15 {
         let report = report(seed, Defect::None);
         assert!(report.is_good(), "seed {seed}: {:#?}", report.judgement.violations);
@@ -35,7 +35,7 @@ fn right_toy_passes() {
 }
 
 #[test]
-fn same_seed_gives_same_bytes() {
+fn same_seed_produces_the_same_trace() {
     for seed in 0..4 {
         let setup = setup(Defect::None);
         let (one, two) = (run(seed, &setup, Recording::Text), run(seed, &setup, Recording::Text));
@@ -65,13 +65,13 @@ fn acknowledgement_before_the_sync_is_found() {
 }
 
 #[test]
-fn refusal_that_lies_is_found() {
+fn refused_write_that_is_applied_is_found() {
     let broken = broken(Defect::LyingRefusal, 3);
     assert!(broken.contains("linearizable") && broken.contains("honest"), "{broken:?}");
 }
 
 #[test]
-fn torn_block_is_found() {
+fn non_atomic_transaction_is_found() {
     assert!(broken(Defect::TornBlocks, 3).contains("linearizable"));
 }
 

@@ -198,7 +198,7 @@ fn commands_of_a_pipeline_that_overtake_each_other_are_found() {
 }
 
 #[test]
-fn session_that_goes_back_in_time_is_found() {
+fn non_monotonic_read_is_found() {
     let lines =
         ["0 1 2 SET x a -> OK", "0 3 9 SET x b -> OK", "1 4 5 GET x -> b", "1 6 7 GET x -> a"];
     broken(&lines, &["linearizable", "monotonic"]);
@@ -214,7 +214,7 @@ fn token_that_is_there_twice_or_was_refused_is_found() {
 }
 
 #[test]
-fn value_with_a_time_to_live_may_go_and_not_come_back() {
+fn value_with_a_ttl_may_expire_but_not_reappear() {
     let gone = ["0 1 2 SET t a~ PX 5 -> OK", "1 3 4 GET t -> a~", "1 5 6 GET t -> nil"];
     broken(&gone, &[]);
     let back = [gone[0], gone[1], gone[2], "1 7 8 GET t -> a~"];
@@ -229,7 +229,7 @@ fn unexpected_reply_is_found() {
 }
 
 #[test]
-fn transactions_are_judged_as_one() {
+fn transactions_are_checked_atomically() {
     let multi = |value: &str| ["x", "y"].map(|key| Command::Set(key.into(), value.into())).to_vec();
     let mut history = History::default();
     let write = history.call(SimTime(1), asker(0), multi("a"));
@@ -246,7 +246,7 @@ fn transactions_are_judged_as_one() {
 }
 
 #[test]
-fn two_writers_that_each_guard_what_the_other_writes_are_found() {
+fn write_skew_between_watched_transactions_is_found() {
     // Two transactions watch the same two keys, and each writes one of them. They can't both have
     // been committed.
     let guarded = |write: &str, value: &str, guard: &str| {
@@ -267,7 +267,7 @@ fn two_writers_that_each_guard_what_the_other_writes_are_found() {
 }
 
 #[test]
-fn transactions_of_anything_are_judged_as_one() {
+fn transactions_of_mixed_commands_are_checked_atomically() {
     let multi = |replies: [Reply; 4]| {
         let mut history = history(&["0 1 2 SET x a -> OK"]);
         let commands = vec![
@@ -385,7 +385,7 @@ fn many_unknown_increments_do_not_stop_the_search() {
 }
 
 #[test]
-fn key_is_there_until_its_time_has_come_and_not_for_longer() {
+fn key_must_exist_until_its_ttl_elapses_and_no_longer() {
     use crate::fault::FaultKind;
     use crate::fault::kind::Tally;
     let ms = |ms: u64| ms * 1_000_000;

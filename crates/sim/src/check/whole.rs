@@ -34,7 +34,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn damage_is_no_finding_where_a_disk_was_damaged() {
+    fn corruption_report_is_accepted_only_if_a_disk_was_corrupted() {
         let said = |words: &str| BTreeMap::from([(words.to_owned(), 1)]);
         let (mut power, mut damage) = (Tally::default(), Tally::default());
         power.add(FaultKind::PowerOffAll);

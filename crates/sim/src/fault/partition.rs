@@ -82,7 +82,7 @@ mod tests {
     }
 
     #[test]
-    fn bridge_is_cut_from_nobody() {
+    fn bridge_node_keeps_all_its_links() {
         let cut = shape(FaultKind::Bridge);
         assert!(cut.iter().all(|(from, to)| *from != HostId(2) && *to != HostId(2)));
     }

@@ -594,7 +594,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn plan_repeats_and_stays_within_its_time() {
+    fn plan_is_deterministic_and_ends_on_time() {
         let scene = Scene::new(3, 1, 4, false);
         for seed in 0..50 {
             let draw = || Plan::draw(&mut Chance::new(seed, "plan"), &Profile::all(), &scene);
@@ -608,7 +608,7 @@ mod tests {
     }
 
     #[test]
-    fn partition_cuts_somebody_off_or_is_not_drawn() {
+    fn every_planned_partition_cuts_a_link() {
         for nodes in [1, 3, 5] {
             let scene = Scene::new(nodes, 2, 4, false);
             let mut drawn = 0;

@@ -163,7 +163,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_order_in_which_tasks_run_does_not_depend_on_that_of_their_waking() {
+    fn task_order_does_not_depend_on_wake_order() {
         let run = |woken: [u64; 5]| {
             let (mut ready, mut chance) = (Ready::default(), Chance::new(7, "executor"));
             woken.into_iter().for_each(|task| ready.add(HostId(1), task));

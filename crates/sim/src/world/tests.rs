@@ -53,7 +53,7 @@ fn race(seed: u64) -> (Vec<String>, u64, String) {
 }
 
 #[test]
-fn same_seed_gives_same_bytes() {
+fn same_seed_produces_the_same_trace() {
     assert_eq!(race(1), race(1));
 }
 
@@ -153,7 +153,7 @@ fn wall_clock_jumps_and_monotonic_does_not() {
 }
 
 #[test]
-fn end_of_one_wrong_clock_leaves_the_others_wrong() {
+fn ending_one_clock_fault_leaves_the_others_in_effect() {
     let (mut world, host) = world(8);
     let ticks = ticker(&mut world, host);
     world.run_for(ms(15));
@@ -176,7 +176,7 @@ fn end_of_one_wrong_clock_leaves_the_others_wrong() {
 }
 
 #[test]
-fn lane_of_a_host_that_wakes_up_early_goes_on() {
+fn worker_thread_continues_when_its_host_resumes_early() {
     let (mut world, host) = world(9);
     let done = Arc::new(std::sync::atomic::AtomicBool::new(false));
     let seen = Arc::clone(&done);
@@ -198,7 +198,7 @@ fn lane_of_a_host_that_wakes_up_early_goes_on() {
 }
 
 #[test]
-fn paused_process_catches_up_and_paused_machine_does_not_know() {
+fn clock_advances_in_a_process_pause_but_not_in_a_machine_pause() {
     for (what, jump) in [(Pause::Process, true), (Pause::Machine, false)] {
         let (mut world, host) = world(7);
         let ticks = ticker(&mut world, host);

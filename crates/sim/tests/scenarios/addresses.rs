@@ -45,17 +45,17 @@ fn comes_back_elsewhere(seeds: &'static [&'static str]) {
 }
 
 #[test]
-fn all_members_find_each_other_under_new_addresses_by_the_addresses_to_join() {
+fn members_find_each_other_at_new_addresses_through_their_join_addresses() {
     comes_back_elsewhere(&["n1:7101", "n2:7101", "n3:7101"]);
 }
 
 #[test]
-fn one_member_that_all_know_is_enough() {
+fn one_shared_join_address_is_enough_to_find_all_moved_members() {
     comes_back_elsewhere(&["n2:7101"]);
 }
 
 #[test]
-fn without_an_address_they_do_not_guess() {
+fn moved_members_do_not_find_each_other_without_a_join_address() {
     let mut sim = sim(&[]);
     restart_all(&mut sim);
     sim.run_for(std::time::Duration::from_secs(10));

@@ -109,7 +109,7 @@ fn five_nodes_bootstrap_one_cluster_whatever_happens_to_them() {
 }
 
 #[test]
-fn an_initial_member_that_loses_its_disk_before_its_address_is_in_the_log_takes_its_place_again() {
+fn an_initial_member_that_loses_its_disk_before_its_address_is_in_the_log_rejoins() {
     let adjust = |spec: &NodeSpec, config: &mut Config| {
         config.entrance = JoinMode::Expect(3);
         config.seeds = spec.members.iter().map(|member| member.addr.clone()).collect();

@@ -119,7 +119,7 @@ fn a_member_that_restarts_while_it_works_through_the_log_needs_no_second_snapsho
 /// The member is 3 MiB behind, and the leader would normally compact those entries before it has
 /// them.
 #[test]
-fn a_member_that_gains_by_the_log_alone_needs_no_snapshot() {
+fn a_member_that_is_catching_up_through_the_log_needs_no_snapshot() {
     for engine in ENGINES {
         let mut sim = alone(engine, 2, 0, |spec, config| {
             config.learner = spec.number == 2;
@@ -158,7 +158,7 @@ fn a_snapshot_is_sent_once_however_long_its_receiver_works_on_it() {
 }
 
 #[test]
-fn every_node_says_that_a_link_is_slower_than_the_writes() {
+fn every_node_reports_a_link_that_is_slower_than_the_writes() {
     for engine in ENGINES {
         let mut sim = alone(engine, 2, 2 * MIB, |_, _| ());
         sim.start(2);
@@ -169,7 +169,7 @@ fn every_node_says_that_a_link_is_slower_than_the_writes() {
 }
 
 #[test]
-fn a_leader_without_space_for_the_log_gives_the_snapshot_up_and_says_so_but_takes_all_writes() {
+fn a_leader_without_log_space_abandons_and_reports_the_snapshot_but_accepts_all_writes() {
     for engine in ENGINES {
         let mut sim = alone(engine, 2, MIB, |_, _| ());
         sim.world.wire().set_rate(sim.host(1), sim.host(2), Some(LINK / 8));
@@ -183,7 +183,7 @@ fn a_leader_without_space_for_the_log_gives_the_snapshot_up_and_says_so_but_take
 }
 
 #[test]
-fn every_node_says_that_a_snapshot_does_not_fit_on_the_disk_of_its_receiver() {
+fn every_node_reports_a_snapshot_that_does_not_fit_on_the_receivers_disk() {
     for engine in ENGINES {
         let mut sim = alone(engine, 2, 3 * MIB, |_, _| ());
         sim.world.wire().set_rate(sim.host(1), sim.host(2), None);
@@ -195,7 +195,7 @@ fn every_node_says_that_a_snapshot_does_not_fit_on_the_disk_of_its_receiver() {
 }
 
 #[test]
-fn every_node_says_that_snapshots_break_off_but_not_after_the_first() {
+fn every_node_reports_interrupted_snapshots_only_if_they_repeat() {
     let mut sim = alone(EngineKind::Disk, 2, 2 * MIB, |_, _| ());
     sim.start(2);
     for sent in 1..=2 {
@@ -254,7 +254,7 @@ fn a_snapshot_that_resumes_behind_lost_pieces_is_not_installed() {
 
 /// The member answers heartbeats, but its disk is full.
 #[test]
-fn the_log_is_kept_for_a_minute_for_a_member_that_takes_nothing() {
+fn the_log_is_kept_for_a_minute_for_a_member_that_accepts_no_entries() {
     let mut sim = alone(EngineKind::Memory, 2, 0, |spec, config| config.learner = spec.number == 2);
     sim.world.wire().set_rate(sim.host(1), sim.host(2), None);
     sim.start(2);
@@ -293,7 +293,7 @@ fn a_distant_member_gets_its_vote_under_many_writes() {
 /// Seed 45: the leader sent an append that was larger than a segment of the follower's log, and the
 /// follower rejected it forever.
 #[test]
-fn a_member_takes_an_append_that_is_larger_than_a_segment_of_its_log() {
+fn a_member_accepts_an_append_that_is_larger_than_a_log_segment() {
     let mut sim = Sim::with(
         1,
         3,

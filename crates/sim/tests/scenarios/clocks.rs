@@ -35,7 +35,7 @@ fn nobody_leads_before_a_majority_of_wall_clocks_agrees() {
 
 /// The other nodes' clock readings were received before the jump, but still reveal it.
 #[test]
-fn a_jump_of_the_own_clock_shows_at_once() {
+fn a_node_detects_a_jump_of_its_own_clock_immediately() {
     for seed in 0..4 {
         let mut sim = Sim::new(seed, 3);
         let leader = sim.leader().unwrap();

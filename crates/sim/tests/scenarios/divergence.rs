@@ -78,7 +78,7 @@ fn has_healed(sim: &Sim, victim: u64) -> bool {
 }
 
 #[test]
-fn who_is_outvoted_comes_back_with_the_state_of_the_others() {
+fn a_member_that_diverges_from_the_majority_rejoins_with_the_majoritys_state() {
     for (kind, leads) in
         [(EngineKind::Memory, true), (EngineKind::Disk, false), (EngineKind::Disk, true)]
     {
@@ -105,7 +105,7 @@ fn who_is_outvoted_comes_back_with_the_state_of_the_others() {
 }
 
 #[test]
-fn of_two_that_differ_none_answers_or_gives_its_state_up_until_one_is_removed() {
+fn two_diverged_members_neither_serve_nor_discard_state_until_one_is_removed() {
     let (mut sim, rot) = sim(2, EngineKind::Disk, STATES);
     diverge(&mut sim, &rot, 1, 2);
     sim.until("both have ended", |sim| !is_up(sim, 1) && !is_up(sim, 2));
@@ -127,7 +127,7 @@ fn of_two_that_differ_none_answers_or_gives_its_state_up_until_one_is_removed() 
 }
 
 #[test]
-fn where_the_third_one_is_away_nobody_is_believed_before_it_is_back() {
+fn divergence_is_resolved_only_after_the_third_member_returns() {
     let (mut sim, rot) = sim(3, EngineKind::Disk, LOGS);
     let (victim, right, away) = (1, 2, 3);
     sim.stop(away, Kill::Process);

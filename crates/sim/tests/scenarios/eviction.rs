@@ -108,7 +108,7 @@ fn keys_that_only_a_follower_reads_stay_also_through_an_election() {
 }
 
 #[test]
-fn a_large_collection_takes_no_other_key_with_it() {
+fn evicting_a_large_collection_evicts_no_other_key() {
     for engine in ENGINES {
         let (mut sim, _) = limited(engine);
         choose(&mut sim, "volatile-ttl");

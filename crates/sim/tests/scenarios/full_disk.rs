@@ -16,7 +16,7 @@ use crate::sim::{LONG, Sim, is_not_applied, ok};
 const WRITERS: usize = 8;
 
 #[test]
-fn a_leader_whose_engine_takes_no_more_answers_reads() {
+fn a_leader_whose_engine_is_out_of_space_still_serves_reads() {
     for seed in 1..6 {
         let mut sim = Sim::with(
             seed,
@@ -75,7 +75,7 @@ fn the_largest_write_that_a_full_disk_accepts_leaves_space_for_deletions() {
 /// The member needs a snapshot, but has no space for one. It behaves as if it had no space for
 /// another entry.
 #[test]
-fn a_member_without_space_for_a_snapshot_passes_reads_on_and_refuses_writes_and_backups() {
+fn a_member_without_space_for_a_snapshot_forwards_reads_and_refuses_writes_and_backups() {
     for seed in 1..4 {
         let (mut sim, leader, away) = with_member_without_space(seed);
         let (answer, took) = sim.ask(away, &["GET", "last"]);
@@ -316,7 +316,7 @@ fn with_member_without_space(seed: u64) -> (Sim, u64, u64) {
 
 /// The first read finds a key that has just expired, so the leader executes that read again later.
 #[test]
-fn reads_of_one_connection_that_are_passed_on_never_go_back_in_time() {
+fn forwarded_reads_of_one_connection_are_monotonic() {
     let (mut sim, leader, away) = with_member_without_space(1);
     assert_eq!(sim.ask(leader, &["INCR", "count"]).0, Frame::Int(1));
     for step in 0..100 {

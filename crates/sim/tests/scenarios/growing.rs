@@ -352,7 +352,7 @@ fn three_machines_become_six_with_one_more_shard_and_three_again() {
 }
 
 #[test]
-fn the_first_split_is_refused_while_anything_speaks_against_it() {
+fn the_first_split_is_refused_while_any_precondition_fails() {
     let sim = &mut three(1, 0, |spec, config| {
         if spec.number == 4 {
             config.sharding = NodeShardingRole::Unsupported;
@@ -375,7 +375,7 @@ fn the_first_split_is_refused_while_anything_speaks_against_it() {
 }
 
 #[test]
-fn a_growth_goes_by_the_data_that_splits_divide_and_counts_each_expiry_once() {
+fn growth_considers_only_splittable_data_and_counts_each_expiry_once() {
     let sim = &mut three(1, 0, |_, config| config.scrub_every = Duration::from_hours(24));
     sim.cluster.watch().set_hashing(Hashing::Never);
     let lines = [Line::to(sim, 1), Line::after(sim, 1, &["SELECT 1"])];
@@ -453,7 +453,7 @@ fn while_the_machines_have_room_a_shard_that_stays_large_neither_evicts_nor_refu
 }
 
 #[test]
-fn a_leader_with_the_disk_engine_checks_the_first_split_by_what_the_others_have_in_memory() {
+fn a_leader_with_the_disk_engine_checks_the_first_split_against_its_followers_memory() {
     let sim = &mut three(2, 0, |_, config| config.max_memory_bytes = 4 * MIB);
     sim.cluster.watch().set_hashing(Hashing::Never);
     // Small keys use much more memory than their size in bytes.
@@ -472,7 +472,7 @@ fn a_leader_with_the_disk_engine_checks_the_first_split_by_what_the_others_have_
 }
 
 #[test]
-fn room_that_was_just_made_counts() {
+fn growth_uses_a_memory_limit_that_was_just_raised() {
     let sim = &mut more_than_half_full(0);
     (1..=3).for_each(|number| drop(Line::after(sim, number, &["CONFIG SET maxmemory 24mb"])));
     assert_eq!(order(sim, "GROW 2"), ok());
@@ -481,7 +481,7 @@ fn room_that_was_just_made_counts() {
 }
 
 #[test]
-fn no_split_is_ordered_during_an_import() {
+fn splits_are_refused_during_an_import() {
     let sim = &mut three(1, 1, |_, _| ());
     Line::after(sim, 2, &["IMPORT STEP 0 1 start"]);
     for words in ["GROW 2", "SPLIT 1"] {
@@ -517,7 +517,7 @@ fn a_shard_without_room_for_a_copy_is_halved_by_size_onto_new_machines() {
 }
 
 #[test]
-fn a_growth_says_what_it_waits_for_is_cancelled_and_does_without_a_lost_machine() {
+fn growth_reports_what_it_waits_for_can_be_cancelled_and_tolerates_a_lost_node() {
     let sim = &mut three(1, 1, |_, _| ());
     assert_eq!(order(sim, "POLICY replace-after 8s"), ok());
     assert_eq!(order(sim, "BALANCE"), Frame::Array(Vec::new()));

@@ -11,7 +11,7 @@ use crate::sim::{Sim, ok};
 /// should be removed. This lasted longer with a slower network and more writes, and its clients
 /// could not write meanwhile.
 #[test]
-fn who_shakes_hands_while_it_acknowledges_entries_is_not_told_that_its_disk_has_gone_back() {
+fn a_handshake_concurrent_with_acknowledgements_is_not_mistaken_for_a_disk_rollback() {
     for seed in 1..=4 {
         let mut sim = Sim::new(seed, 3);
         let leader = sim.leader().unwrap();

@@ -114,7 +114,7 @@ fn a_rolling_restart_moves_no_vote_although_it_takes_longer_than_the_policy_wait
 }
 
 #[test]
-fn a_leader_does_not_take_its_own_pause_for_the_silence_of_others() {
+fn a_leader_does_not_mistake_its_own_pause_for_unreachable_members() {
     let mut sim = with_a_spare("", |_, _| ());
     sim.stop(3, Kill::Process);
     sim.run_for(SECOND);
@@ -143,7 +143,7 @@ fn a_leader_that_is_cut_off_with_the_spare_replaces_nobody() {
 }
 
 #[test]
-fn the_orders_of_an_operator_keep_the_number_of_voters() {
+fn operator_requests_preserve_the_number_of_voters() {
     let waits = |spec: &NodeSpec, config: &mut Config| {
         if spec.number >= 5 {
             config.entrance = JoinMode::Wait;
@@ -208,7 +208,7 @@ fn a_damaged_voter_gets_its_vote_back_although_the_policy_would_give_it_none() {
 }
 
 #[test]
-fn the_lead_returns_to_its_zone_unless_the_clock_is_wrong_or_an_operator_has_moved_it() {
+fn leadership_returns_to_its_zone_unless_the_clock_is_wrong_or_an_operator_moved_it() {
     let mut sim = in_zones(1, 0, |_| (), slowly);
     sim.world.jump_clock(sim.host(2), 60_000);
     assert_eq!(order(&mut sim, "POLICY lead-in z2"), ok());
@@ -240,7 +240,7 @@ fn a_change_of_the_zones_that_vote_moves_the_cluster_and_loses_nothing() {
 }
 
 #[test]
-fn a_table_that_is_full_of_silent_spares_takes_the_next_machine() {
+fn a_member_list_full_of_unreachable_spares_still_admits_a_new_node() {
     let mut sim = in_zones(1, 30, |_| (), slowly);
     assert_eq!(order(&mut sim, "POLICY replace-after 4s"), ok());
     for number in 4..=33 {

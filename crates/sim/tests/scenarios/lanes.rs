@@ -123,7 +123,7 @@ impl DiskFile for WatchedFile {
 
 /// Joins, writes, snapshots, a leader change and a removal must not block the main thread.
 #[test]
-fn a_running_node_writes_and_syncs_on_lanes_only() {
+fn a_running_node_writes_and_syncs_only_on_worker_threads() {
     let watches: Vec<Watch> = (0..3).map(|_| Watch::default()).collect();
     let of = |watches: &[Watch], number: u64| watches[usize::try_from(number - 1).unwrap()].clone();
     let (looked, begun) = (watches.clone(), watches.clone());

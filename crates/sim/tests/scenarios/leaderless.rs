@@ -14,7 +14,7 @@ use crate::sim::{Sim, is_not_applied, ok};
 const SOON: Duration = Duration::from_millis(700);
 
 #[test]
-fn a_node_without_a_leader_for_long_refuses_soon_and_honestly() {
+fn a_node_that_has_long_had_no_leader_rejects_commands_quickly_as_not_applied() {
     let mut sim = Sim::new(1, 3);
     let lonely = sim.leader().unwrap();
     for other in (1..=3).filter(|number| *number != lonely) {
@@ -50,7 +50,7 @@ fn a_pipeline_without_a_leader_does_not_wait_once_per_command() {
 }
 
 #[test]
-fn stale_reads_go_on_without_a_leader_also_behind_a_write_of_their_session() {
+fn stale_reads_continue_without_a_leader_even_after_a_write_of_their_session() {
     let mut sim = Sim::new(3, 3);
     assert_eq!(sim.ask(1, &["SET", "k", "v"]).0, ok());
     for number in [2, 3] {

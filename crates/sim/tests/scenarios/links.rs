@@ -140,7 +140,7 @@ impl Pair {
 }
 
 #[test]
-fn links_on_which_nobody_has_anything_to_say_stay_up() {
+fn idle_links_stay_up() {
     let mut pair = Pair::new(1);
     pair.run_for(Duration::from_secs(60));
     for (seen, other) in pair.seen.iter().zip([2, 1]) {
@@ -152,7 +152,7 @@ fn links_on_which_nobody_has_anything_to_say_stay_up() {
 }
 
 #[test]
-fn a_peer_that_loses_power_without_a_word_takes_its_links_down_and_up_again() {
+fn links_go_down_when_a_peer_loses_power_and_recover_when_it_returns() {
     let mut pair = Pair::new(2);
     pair.world.kill(pair.hosts[1], Kill::Power);
     pair.run_for(NOTICED);
@@ -213,7 +213,7 @@ fn links_survive_a_pause_that_is_shorter_than_the_silence_allowed() {
 /// A follower with a slow disk receives a snapshot as fast as it can write it, and all other
 /// messages as usual.
 #[test]
-fn pieces_of_a_snapshot_wait_on_the_wire_until_those_before_are_written() {
+fn snapshot_chunks_are_not_read_until_earlier_chunks_are_written() {
     let mut pair = Pair::new(6);
     let [first, second] = pair.seen.clone();
     let mib = |out: &mut Vec<u8>| out.resize(out.len() + (1 << 20), 0);

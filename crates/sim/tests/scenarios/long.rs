@@ -120,7 +120,7 @@ pub(crate) fn many() -> Vec<String> {
 }
 
 #[test]
-fn a_write_on_many_keys_costs_the_leader_no_lead_and_stale_readers_no_time() {
+fn a_write_to_many_keys_causes_no_election_and_delays_no_stale_read() {
     ENGINES.into_iter().for_each(long_write);
 }
 
@@ -282,7 +282,7 @@ fn where_there_is_no_other_member_no_read_waits_for_a_long_write() {
 
 /// The number of elements that these commands remove depends on the data, not on their arguments.
 #[test]
-fn a_write_that_takes_thousands_of_elements_leaves_the_loop_and_one_that_takes_few_does_not() {
+fn a_write_leaves_the_event_loop_if_it_removes_thousands_of_elements_but_not_a_few() {
     let look = |spec: &mut NodeSpec| spec.env.tasks = Arc::new(SlowTasks(spec.env.clone(), TAKES));
     let mut sim = Sim::with(1, 1, look, |_, _| (), |_| ());
     let only = sim.leader().unwrap();
@@ -358,7 +358,7 @@ fn count(answer: &Frame) -> usize {
 }
 
 #[test]
-fn a_read_of_everything_is_answered_from_one_moment_and_holds_nobody_up() {
+fn a_read_of_all_keys_sees_one_consistent_state_and_blocks_no_other_command() {
     let (mut sim, leader, _) = sim();
     // With few keys, `KEYS` is as fast as any other command.
     let (keys, took) = sim.ask(leader, &["KEYS", "*"]);
@@ -404,7 +404,7 @@ fn a_read_of_a_large_collection_between_writes_holds_nobody_up() {
 
 /// A read of some thousand records does not wait for a read of all of them.
 #[test]
-fn a_read_that_looks_at_much_does_not_wait_for_one_that_looks_at_everything() {
+fn a_medium_scan_does_not_wait_for_a_scan_of_all_keys() {
     let look = |spec: &mut NodeSpec| {
         let env = spec.env.clone();
         spec.env.tasks = Arc::new(SlowLanes(SlowTasks(env, TAKES), &["long-reads"]));

@@ -42,7 +42,7 @@ fn fill(sim: &mut Sim, number: u64, tags: &[&str]) -> u64 {
 }
 
 #[test]
-fn a_leader_refuses_what_the_fullest_machine_has_no_room_for() {
+fn a_leader_refuses_writes_that_exceed_the_memory_of_the_fullest_node() {
     let mut sim = with_limits([1, 1, 1]);
     sim.group = ShardId(1);
     let leader = sim.leader().unwrap();
@@ -137,7 +137,7 @@ fn keys_without_a_ttl_keep_to_the_limit_of_a_follower() {
 }
 
 #[test]
-fn a_leader_with_the_disk_engine_fills_a_cache_by_what_the_data_take_in_memory() {
+fn a_leader_with_the_disk_engine_limits_a_cache_by_its_size_in_memory() {
     let (mut sim, _) = limited_with_shards(EngineKind::Disk, 2);
     assert_eq!(sim.ask(1, &["CONFIG", "SET", "maxmemory-policy", "volatile-lru"]).0, ok());
     sim.run_for(Duration::from_secs(5));
@@ -242,7 +242,7 @@ fn nothing_is_evicted_for_the_old_data_of_a_machine_that_comes_back() {
 }
 
 #[test]
-fn a_member_counts_on_its_machine_from_its_settings_on_and_no_longer_than_those() {
+fn a_replica_counts_towards_its_node_for_as_long_as_its_configuration_exists() {
     let mut sim = with_limits([1, 1, 1]);
     let more = [3, 4].map(|shard| sim.node(2).config_of_shard(ShardId(shard)));
     sim.group = ShardId(1);
@@ -262,7 +262,7 @@ fn without_shards() -> Sim {
 }
 
 #[test]
-fn what_shards_would_refuse_is_counted_and_nothing_else() {
+fn only_commands_that_a_sharded_cluster_would_refuse_are_counted() {
     let mut sim = without_shards();
     let mut counted = |lines: &str| {
         let count = |sim: &Sim| sim.statuses().iter().map(|it| it.cross_slot.count).sum::<u64>();

@@ -122,7 +122,7 @@ fn scripts_that_begin_with_a_deletion_fill_the_reserve_and_then_change_nothing()
 }
 
 #[test]
-fn short_commands_that_make_much_data_are_refused_as_a_sum() {
+fn short_commands_that_create_much_data_are_refused_by_their_total_size() {
     let value = "v".repeat(1 << 20);
     for (engine, number) in ENGINES.into_iter().flat_map(|engine| [(engine, 1), (engine, 2)]) {
         for line in [
@@ -277,13 +277,13 @@ fn passes_a_chain_that_no_entry_holds() -> bool {
 }
 
 #[test]
-fn clients_that_an_entry_has_left_are_served_before_later_pops() {
+fn blocked_clients_that_an_entry_left_unserved_are_served_before_later_pops() {
     assert!(passes_a_chain_that_no_entry_holds());
 }
 
 #[cfg(feature = "planted-bugs")]
 #[test]
-fn a_leader_that_refuses_or_passes_over_the_clients_that_an_entry_has_left_is_found() {
+fn a_leader_that_refuses_or_skips_blocked_clients_left_unserved_by_an_entry_is_found() {
     use quorate_consensus::planted::{Planted, plant};
 
     for bug in [Planted::AttemptRefusedBehindPush, Planted::LeftClientsOvertaken] {
@@ -354,7 +354,7 @@ fn a_blocked_client_is_not_refused_because_writes_before_its_push_were() {
 }
 
 #[test]
-fn writes_go_on_while_many_blocked_clients_are_refused() {
+fn writes_continue_while_many_blocked_clients_are_refused() {
     const CLIENTS: usize = 60;
     let (mut sim, [leader, _]) = limited(EngineKind::Memory);
     send(&mut sim, leader, (1..=5000).map(|n| format!("XADD s {n}-0 f v")));
@@ -391,7 +391,7 @@ fn a_write_that_fits_is_not_refused_because_later_ones_of_its_batch_are() {
 }
 
 #[test]
-fn nothing_is_taken_for_a_client_that_gives_up_while_its_attempt_is_tried() {
+fn nothing_is_consumed_for_a_client_that_times_out_during_speculative_execution() {
     let adjust = |_: &_, config: &mut Config| config.max_memory_bytes = LIMIT;
     let mut sim = Sim::with(1, 3, crate::scripts::slow_trials, adjust, |_| ());
     sim.cluster.watch().set_hashing(Hashing::Never);

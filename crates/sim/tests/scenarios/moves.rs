@@ -300,7 +300,7 @@ fn a_removal_says_for_which_machine_or_shard_it_waits() {
 }
 
 #[test]
-fn a_balance_and_a_removal_go_on_while_one_machine_after_the_other_loses_power() {
+fn a_balance_and_a_removal_continue_while_the_nodes_lose_power_in_turn() {
     let seeds = if std::env::var_os("QUORATE_TEST_ALL").is_some() { 20 } else { 1 };
     for seed in 1..=seeds {
         let mut sim = placed(seed, &[4, 5, 6], |_, _| ());
@@ -369,7 +369,7 @@ fn a_machine_is_replaced_demoted_and_promoted_with_its_shards_and_the_policy_set
 }
 
 #[test]
-fn an_order_about_members_waits_for_a_change_that_is_under_way() {
+fn a_membership_request_waits_for_a_change_in_progress() {
     let mut sim = placed(1, &[4, 5, 6], |_, _| ());
     let asked = ["n4", "n5", "n6"].map(|name| sim.begin_anywhere("n1:7001", &[&["DEMOTE", name]]));
     expect_no_error(&mut sim, asked);
@@ -456,7 +456,7 @@ fn lose_one_link_of_the_root() -> usize {
 }
 
 #[test]
-fn no_shard_leaves_a_machine_that_it_reaches() {
+fn a_shard_is_not_moved_off_a_node_that_it_can_still_reach() {
     assert_eq!(lose_one_link_of_the_root(), 4);
 }
 
@@ -480,7 +480,7 @@ fn machines_that_move_shards_too_early_are_found() {
 }
 
 #[test]
-fn a_machine_whose_shards_have_moved_while_it_stood_still_repeats_its_reads_elsewhere() {
+fn a_node_whose_shards_moved_while_it_was_paused_retries_its_reads_elsewhere() {
     let mut sim = placed(1, &[4], |_, _| ());
     let (host, tags) = (sim.host(3), tags(SHARDS));
     sim.world.pause(host, Duration::from_secs(18), Pause::Process);

@@ -42,7 +42,7 @@ fn gone_back(seed: u64) -> (Sim, [u64; 3]) {
 }
 
 #[test]
-fn a_member_whose_disk_has_gone_back_is_not_let_in_and_what_it_acknowledged_is_not_lost() {
+fn a_member_with_a_rolled_back_disk_is_rejected_and_no_acknowledged_write_is_lost() {
     for seed in 1..=4 {
         let (mut sim, [leader, back, other]) = gone_back(seed);
         let logs = sim.world.capture_logs();
@@ -81,7 +81,7 @@ fn a_member_whose_disk_has_gone_back_is_not_let_in_and_what_it_acknowledged_is_n
 }
 
 #[test]
-fn a_member_whose_disk_went_back_to_what_it_has_acknowledged_serves() {
+fn a_member_whose_restored_disk_has_all_acknowledged_entries_serves() {
     let mut sim = Sim::new(5, 3);
     let leader = sim.leader().unwrap();
     let back = leader % 3 + 1;

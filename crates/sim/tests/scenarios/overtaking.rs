@@ -75,7 +75,7 @@ fn a_read_does_not_overtake_an_earlier_read_of_its_connection() {
 }
 
 #[test]
-fn a_read_that_waits_for_the_time_of_a_key_holds_back_the_later_reads_of_its_connection() {
+fn a_read_that_waits_because_of_a_keys_ttl_holds_back_later_reads_of_its_connection() {
     for engine in ENGINES {
         let before: [&[&str]; 1] = [&["PEXPIRE", "a", "1000"]];
         let (mut sim, leader, follower) = during_a_long_entry(engine, &before);
@@ -90,7 +90,7 @@ fn a_read_that_waits_for_the_time_of_a_key_holds_back_the_later_reads_of_its_con
 }
 
 #[test]
-fn what_expires_during_a_long_entry_is_not_shown() {
+fn data_that_expires_during_a_long_entry_is_not_returned() {
     let before: [&[&str]; 3] = [
         &["HSET", "h", "f", "v"],
         &["HPEXPIRE", "h", "1000", "FIELDS", "1", "f"],
@@ -112,7 +112,7 @@ fn a_backup_waits_for_a_long_entry() {
 }
 
 #[test]
-fn no_read_overtakes_a_change_of_rights() {
+fn no_read_overtakes_a_permission_change() {
     let user: &[&str] = &["ACL", "SETUSER", "ann", "on", ">pw", "~*", "+@all"];
     let (mut sim, leader, follower) = during_a_long_entry(EngineKind::Memory, &[user]);
     commit(&mut sim, leader, &["ACL", "SETUSER", "ann", "-get"]);

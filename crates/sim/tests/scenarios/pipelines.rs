@@ -77,7 +77,7 @@ fn commands_that_the_connection_translates_share_entries_too() {
 }
 
 #[test]
-fn large_answers_do_not_pile_up_among_writes_that_make_the_value_anew() {
+fn large_replies_do_not_accumulate_between_writes_that_replace_the_value() {
     let mut sim = sim(EngineKind::Memory);
     let leader = sim.leader().unwrap();
     for (bytes, is_large) in [(1000, false), (20_000, true)] {
@@ -95,7 +95,7 @@ fn large_answers_do_not_pile_up_among_writes_that_make_the_value_anew() {
 }
 
 #[test]
-fn blocks_of_reads_and_reads_of_everything_keep_their_place() {
+fn read_only_transactions_and_keyspace_reads_keep_their_order_in_a_pipeline() {
     let mut sim = sim(EngineKind::Memory);
     let follower = sim.leader().unwrap() % 3 + 1;
     let queued = || Frame::Simple("QUEUED".to_owned());
@@ -126,7 +126,7 @@ fn blocks_of_reads_and_reads_of_everything_keep_their_place() {
 /// The counterexample in `docs/design/replication.md`: an entry that was already sent may be
 /// committed, along with later entries.
 #[test]
-fn a_read_that_comes_when_its_writes_have_left_sees_what_others_were_told_meanwhile() {
+fn a_read_after_a_forwarded_write_sees_writes_acknowledged_to_other_clients_meanwhile() {
     let mut sim = sim(EngineKind::Memory);
     let leader = sim.leader().unwrap();
     let follower = leader % 3 + 1;

@@ -96,7 +96,7 @@ fn left_of_two(seed: u64, fault: Fault) -> Frame {
 }
 
 #[test]
-fn nothing_more_is_popped_for_a_client_whose_node_hears_late_that_it_was_served() {
+fn nothing_more_is_popped_for_a_client_whose_node_learns_late_that_it_was_served() {
     for fault in [Fault::Killed, Fault::CutOff] {
         for seed in RACE_SEEDS {
             assert_eq!(left_of_two(seed, fault), Frame::Int(1), "{fault:?}, seed {seed}");
@@ -106,7 +106,7 @@ fn nothing_more_is_popped_for_a_client_whose_node_hears_late_that_it_was_served(
 
 #[cfg(feature = "planted-bugs")]
 #[test]
-fn a_node_that_hands_in_its_clients_too_early_is_found() {
+fn a_node_that_registers_its_blocked_clients_too_early_is_found() {
     use quorate_consensus::planted::{Planted, plant};
 
     plant(Some(Planted::TicketsHandedInEarly));
@@ -116,7 +116,7 @@ fn a_node_that_hands_in_its_clients_too_early_is_found() {
 }
 
 #[test]
-fn who_has_waited_longest_is_served_first_wherever_it_is() {
+fn the_longest_waiting_client_is_served_first_on_any_node() {
     let mut sim = Sim::new(3, 3);
     let leader = sim.leader().unwrap();
     let mut waiting = Vec::new();
@@ -135,7 +135,7 @@ fn who_has_waited_longest_is_served_first_wherever_it_is() {
 }
 
 #[test]
-fn who_reads_a_stream_hears_of_each_entry_wherever_it_is_added() {
+fn a_stream_reader_receives_entries_added_through_any_node() {
     let mut sim = Sim::new(5, 3);
     let leader = sim.leader().unwrap();
     let follower = leader % 3 + 1;
@@ -212,7 +212,7 @@ fn a_push_reaches_a_waiting_client_with_its_own_commit_wherever_both_are() {
 
 /// The connection to an unresponsive node is closed only after five election timeouts.
 #[test]
-fn a_client_whose_node_is_silent_is_passed_over_and_keeps_its_age() {
+fn a_client_on_an_unreachable_node_is_skipped_but_keeps_its_queue_position() {
     // In the last case the client's node receives nothing, but its vote requests arrive.
     for (hears, is_heard) in [(false, false), (true, false), (false, true)] {
         let mut sim = Sim::new(6, 3);
@@ -245,7 +245,7 @@ fn a_client_whose_node_is_silent_is_passed_over_and_keeps_its_age() {
 }
 
 #[test]
-fn a_job_waits_in_its_list_until_the_only_worker_is_heard_again() {
+fn a_job_stays_in_its_list_until_the_only_worker_is_reachable_again() {
     let mut sim = Sim::new(7, 3);
     let leader = sim.leader().unwrap();
     let waiting = sim.begin(leader % 3 + 1, &[&["BLPOP", "q", "0"]]);

@@ -24,7 +24,7 @@ fn is_up(sim: &Sim, number: u64) -> bool {
 /// but the commit index was not yet on any disk. After a restart, the remaining members needed the
 /// vote of the removed one.
 #[test]
-fn a_removal_is_answered_when_who_stays_knows_it_for_good() {
+fn a_removal_is_acknowledged_once_the_remaining_members_have_stored_it_durably() {
     for (seed, how) in [(1, Kill::Process), (2, Kill::Power), (3, Kill::Power)] {
         let mut sim = Sim::new(seed, 2);
         let stays = sim.leader().unwrap();
@@ -41,7 +41,7 @@ fn a_removal_is_answered_when_who_stays_knows_it_for_good() {
 /// Seed 101573: the other members were still waiting to reconnect to the removed member, and its
 /// own connections stayed open.
 #[test]
-fn a_removed_member_whose_farewell_found_no_link_stops_all_the_same() {
+fn a_removed_member_stops_even_if_its_removal_notice_could_not_be_sent() {
     for (seed, since_start_ms) in [(1, 30), (2, 60), (3, 100), (4, 150)] {
         let mut sim = Sim::new(seed, 3);
         let leader = sim.leader().unwrap();
@@ -134,7 +134,7 @@ fn a_removed_member_does_not_start_again_though_nobody_is_left_to_tell_it() {
 /// know it. It contacted them at its join addresses, was told that its name had already been used,
 /// and kept running.
 #[test]
-fn a_removed_member_that_knows_nobody_any_more_is_told_where_it_was_told_to_look() {
+fn a_removed_member_that_knows_no_current_member_is_notified_at_its_join_addresses() {
     let mut sim = Sim::with_spares(1, 3, 2);
     sim.stop(3, Kill::Process);
     let leader = sim.leader().unwrap_or(1);
@@ -165,7 +165,7 @@ fn a_removed_member_that_knows_nobody_any_more_is_told_where_it_was_told_to_look
 /// notified the removed member, and was then lost permanently with the only up-to-date commit
 /// index.
 #[test]
-fn a_removal_known_from_a_snapshot_tells_nobody_before_who_stays_knows_it() {
+fn a_removal_known_from_a_snapshot_is_not_announced_until_the_other_members_know_it() {
     for seed in 1..=4 {
         let mut sim = Sim::with(seed, 4, |_| (), |_, config| config.snapshot_log_bytes = 1, |_| ());
         let first = sim.leader().unwrap();
@@ -206,7 +206,7 @@ fn a_removal_known_from_a_snapshot_tells_nobody_before_who_stays_knows_it() {
 /// A member that started from a snapshot cannot know whether the others know of a removal, so its
 /// leader confirms the removal again. The first member has no other node to ask.
 #[test]
-fn a_member_that_has_started_behind_a_snapshot_tells_a_removed_one_so() {
+fn a_member_that_started_from_a_snapshot_notifies_a_removed_member() {
     let mut sim = Sim::with(1, 3, |_| (), |_, config| config.snapshot_log_bytes = 1, |_| ());
     sim.stop(1, Kill::Process);
     sim.until("another one leads", |sim| sim.leader().is_some());

@@ -48,7 +48,7 @@ fn ask_lines(sim: &mut Sim, node: u64, lines: &[String]) -> Vec<Answer> {
 }
 
 #[test]
-fn a_linearizable_read_takes_one_on_every_node_also_right_after_a_write_elsewhere() {
+fn a_linearizable_read_takes_one_round_trip_on_every_node_even_right_after_a_write() {
     let (mut sim, [leader, _]) = apart(EngineKind::Memory);
     for node in 1..=3 {
         let count = round_trips(|| {
@@ -62,7 +62,7 @@ fn a_linearizable_read_takes_one_on_every_node_also_right_after_a_write_elsewher
 }
 
 #[test]
-fn among_twenty_readers_a_read_takes_at_most_one_and_a_half() {
+fn among_twenty_readers_a_read_takes_at_most_one_and_a_half_round_trips() {
     let (mut sim, [leader, follower]) = apart(EngineKind::Memory);
     sim.write_on(leader, "written");
     for node in [leader, follower] {
@@ -120,7 +120,7 @@ fn pairs(sim: &mut Sim, node: u64) -> (f64, usize) {
 }
 
 #[test]
-fn fifty_pairs_of_a_write_and_a_wide_read_take_fewer_than_ten() {
+fn fifty_pairs_of_a_write_and_a_wide_read_take_fewer_than_ten_round_trips() {
     for engine in ENGINES {
         let (mut sim, nodes) = apart(engine);
         for node in nodes {
@@ -300,7 +300,7 @@ fn left_of_two_pushes() -> Frame {
 }
 
 #[test]
-fn a_client_whose_attempt_is_under_way_gets_no_second_one() {
+fn a_blocked_client_with_a_pop_in_progress_gets_no_second_pop() {
     assert_eq!(left_of_two_pushes(), Frame::Int(1));
 }
 
@@ -364,7 +364,7 @@ fn read_behind_another(seed: u64) -> Frame {
 }
 
 #[test]
-fn an_answer_serves_no_read_that_began_after_its_request() {
+fn a_read_index_response_serves_no_read_that_began_after_its_request() {
     (1..5).for_each(|seed| assert_eq!(read_behind_another(seed), bulk("new"), "seed {seed}"));
 }
 

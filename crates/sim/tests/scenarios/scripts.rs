@@ -122,8 +122,7 @@ fn scripts_that_lose_their_leader_are_applied_once_and_all_members_agree() {
 }
 
 #[test]
-fn a_script_that_takes_long_stops_writes_and_no_reads_and_does_not_follow_a_leader_that_dies_over_it()
- {
+fn a_slow_script_blocks_writes_but_not_reads_and_is_not_rerun_if_its_leader_dies() {
     let look = |spec: &mut NodeSpec| {
         spec.env.tasks = Arc::new(SlowTasks(spec.env.clone()));
         spec.env.clock = Arc::new(Busy(Arc::clone(&spec.env.clock), AtomicU64::new(0)));
@@ -155,7 +154,7 @@ fn a_script_that_takes_long_stops_writes_and_no_reads_and_does_not_follow_a_lead
 }
 
 #[test]
-fn a_large_library_is_compiled_on_the_lane_once_for_each_leader() {
+fn a_large_library_is_compiled_on_a_worker_thread_once_per_leader() {
     let look = |spec: &mut NodeSpec| spec.env.tasks = Arc::new(SlowTasks(spec.env.clone()));
     let mut sim = Sim::with(1, 3, look, |_, config| config.segment_bytes = 16 << 20, |_| ());
     let leader = sim.leader().unwrap();
@@ -198,7 +197,7 @@ fn kept_vms_run_the_present_code() -> bool {
 }
 
 #[test]
-fn the_vm_that_a_lane_keeps_runs_no_function_that_was_replaced() {
+fn a_worker_threads_cached_vm_never_runs_a_replaced_function() {
     assert!(kept_vms_run_the_present_code());
     #[cfg(feature = "planted-bugs")]
     {

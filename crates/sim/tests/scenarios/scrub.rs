@@ -49,7 +49,7 @@ fn an_idle_cluster_reads_everything_again_at_the_same_index_and_agrees() {
 }
 
 #[test]
-fn a_member_whose_memory_has_rotted_stops_and_the_others_go_on() {
+fn a_member_with_corrupted_memory_stops_and_the_others_continue() {
     let (mut sim, rot) = sim();
     rot.begin(2);
     sim.until("the odd one out has stopped", |sim| !sim.world.is_up(sim.host(2)));

@@ -77,7 +77,7 @@ fn remove_through_a_stale_shard() -> Sim {
 }
 
 #[test]
-fn no_machine_is_removed_for_the_word_of_a_member_that_is_cut_off() {
+fn no_node_is_removed_based_on_the_state_of_a_partitioned_replica() {
     let mut sim = remove_through_a_stale_shard();
     sim.until_shards_follow();
     assert_eq!(sim.status(1).members.len(), 2, "it is removed when the shard can do without it");
@@ -136,7 +136,7 @@ fn the_leader_of_a_shard_copies_what_another_machine_has_left_half_done() {
 
 #[cfg(feature = "planted-bugs")]
 #[test]
-fn machines_that_act_on_old_knowledge_or_not_at_all_are_found() {
+fn nodes_that_act_on_stale_state_or_fail_to_act_are_found() {
     use quorate_consensus::planted::{Planted, plant};
 
     for (bug, play, property) in [
@@ -152,7 +152,7 @@ fn machines_that_act_on_old_knowledge_or_not_at_all_are_found() {
 }
 
 #[test]
-fn a_machine_that_has_just_given_a_lead_away_gets_none_in_return_until_it_has_stayed() {
+fn a_node_that_has_just_transferred_leadership_gets_none_back_for_a_while() {
     let mut sim = in_zones(1, 1, |spec| spec.shards = 3, |_, _| ());
     let leaders = |sim: &mut Sim, seconds| {
         watch_for(sim, seconds);

@@ -156,7 +156,7 @@ fn leadership_does_not_circulate_if_the_disk_of_every_leader_degrades() {
 
 /// After a start, the log begins with a small segment while the next one is still being created.
 #[test]
-fn a_large_write_right_behind_a_start_waits_for_a_segment_that_takes_it() {
+fn a_large_write_right_after_a_start_waits_for_a_large_enough_segment() {
     for seed in 1..4 {
         let mut sim =
             Sim::with(seed, 1, |_| (), |_, config| config.segment_bytes = 64 * 1024, |_| ());

@@ -85,7 +85,7 @@ fn a_commit_does_not_wait_for_a_heartbeat_when_the_prompt_follower_stops() {
 }
 
 #[test]
-fn wait_and_a_change_of_users_do_not_wait_for_a_heartbeat() {
+fn the_wait_command_and_user_changes_do_not_wait_for_a_heartbeat() {
     let (mut sim, leader, _) = busy(3);
     let pipelines: [&[&[&str]]; 2] =
         [&[&["SET", "k", "v"], &["WAIT", "2", "0"]], &[&["ACL", "SETUSER", "someone", "on"]]];

@@ -58,7 +58,7 @@ fn assert_stored(sim: &mut Sim, number: u64, count: i64) {
 }
 
 #[test]
-fn other_clients_go_on_during_a_large_store_and_its_own_client_keeps_its_order() {
+fn other_clients_continue_during_a_large_store_and_its_own_client_keeps_its_order() {
     for (engine, is_at_leader) in ENGINES.into_iter().zip([true, false]) {
         let (mut sim, leader, follower) = filled(engine);
         let number = if is_at_leader { leader } else { follower };
@@ -85,7 +85,7 @@ fn other_clients_go_on_during_a_large_store_and_its_own_client_keeps_its_order()
 }
 
 #[test]
-fn a_store_has_what_was_written_to_its_source_while_it_was_staged() {
+fn a_staged_store_includes_concurrent_writes_to_its_source() {
     let (mut sim, leader, follower) = filled(EngineKind::Memory);
     let store = begin(&mut sim, follower, &[STORE]);
     sim.run_for(TAKES / 2);
@@ -100,7 +100,7 @@ fn a_store_has_what_was_written_to_its_source_while_it_was_staged() {
 }
 
 #[test]
-fn a_store_through_a_follower_goes_on_under_the_next_leader() {
+fn a_store_through_a_follower_continues_under_the_next_leader() {
     for engine in ENGINES {
         let (mut sim, leader, follower) = filled(engine);
         let store = begin(&mut sim, follower, &[STORE]);
@@ -133,7 +133,7 @@ fn a_store_whose_node_is_cut_off_is_not_applied_and_its_pieces_are_removed() {
 }
 
 #[test]
-fn a_store_is_not_applied_if_its_user_loses_the_right_meanwhile() {
+fn a_store_is_not_applied_if_its_user_loses_permission_meanwhile() {
     let (mut sim, leader, follower) = filled(EngineKind::Memory);
     assert_eq!(sim.ask(leader, &["ACL", "SETUSER", "ann", "on", ">pw", "~*", "+@all"]).0, ok());
     let store = begin(&mut sim, follower, &[&["AUTH", "ann", "pw"], STORE]);

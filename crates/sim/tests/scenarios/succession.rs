@@ -70,7 +70,7 @@ fn a_leader_that_learns_that_it_has_no_vote_any_more_hands_over() {
 /// configuration. No other member had stored that, and the leader's commit index was not on any
 /// disk. When the remaining members lost power, they waited forever for the stopped member's vote.
 #[test]
-fn who_was_replaced_stops_when_those_who_stay_know_it_for_good() {
+fn a_replaced_voter_stops_once_the_remaining_members_have_stored_the_change_durably() {
     for seed in 1..=12 {
         let waits = |spec: &NodeSpec, config: &mut Config| {
             if spec.number == 3 {

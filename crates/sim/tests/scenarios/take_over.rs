@@ -136,7 +136,7 @@ fn a_region_that_was_only_cut_off_stops_when_one_of_its_members_can_be_reached()
 }
 
 #[test]
-fn a_member_that_knows_serves_nobody_and_stays_until_it_has_told_enough_of_its_peers() {
+fn a_member_that_learns_of_a_takeover_serves_no_client_and_notifies_peers_before_it_stops() {
     let mut sim = regions(1, [3, 1], |_, _| ());
     stop_all(&mut sim, &OLD);
     cut(&sim, 4, &[2, 3]);

@@ -298,7 +298,7 @@ impl Data {
 }
 
 #[test]
-fn every_command_on_data_has_a_call_here() {
+fn every_data_command_has_a_test_call() {
     let rows = command::all().filter(|spec| spec.flags.has(Flags::READ | Flags::WRITE));
     let is_missing = |name: &&str| !calls().any(|call| call.split(' ').next() == Some(name));
     assert_eq!(Vec::from_iter(rows.map(|spec| spec.name).filter(is_missing)), [""; 0]);
@@ -322,12 +322,12 @@ fn no_command_holds_the_loop(engine: EngineKind, ways: &[Way]) {
 }
 
 #[test]
-fn no_command_holds_the_loop_of_a_node_in_memory() {
+fn no_command_blocks_the_event_loop_with_the_memory_engine() {
     no_command_holds_the_loop(EngineKind::Memory, &WAYS);
 }
 
 #[test]
-fn no_command_holds_the_loop_of_a_node_on_disk() {
+fn no_command_blocks_the_event_loop_with_the_disk_engine() {
     // Each flush of the simulator's engine writes all of the state.
     no_command_holds_the_loop(EngineKind::Disk, &[Way::Alone, Way::InAScript, Way::BehindARename]);
 }
@@ -383,7 +383,7 @@ fn excess_of_messages() -> Vec<u64> {
 }
 
 #[test]
-fn no_subscription_message_or_inquiry_holds_the_loop() {
+fn no_subscription_message_or_pubsub_query_blocks_the_event_loop() {
     let found = excess_of_messages();
     assert!(found.iter().all(|excess| (1..=EXCESS_MAX).contains(excess)), "{found:?}");
 }
@@ -400,7 +400,7 @@ fn messages_and_inquiries_without_a_budget_are_found() {
 }
 
 #[test]
-fn a_member_that_catches_up_on_many_costly_entries_ends_its_turns_between_them() {
+fn a_member_that_catches_up_on_many_costly_entries_yields_between_them() {
     let mut sim = Sim::new(1, 3);
     let leader = sim.leader().unwrap();
     let follower = leader % 3 + 1;

@@ -75,7 +75,7 @@ fn play(seed: u64, engine: EngineKind, shards: u16) -> Vec<String> {
 }
 
 #[test]
-fn no_command_of_a_user_takes_effect_behind_the_answer_to_its_deletion() {
+fn no_command_of_a_user_takes_effect_after_the_users_deletion_is_acknowledged() {
     let (memory, disk) = (EngineKind::Memory, EngineKind::Disk);
     for (seed, engine, shards) in [(1, memory, 0), (2, memory, 0), (3, disk, 0), (4, memory, 2)] {
         let trail = play(seed, engine, shards);

@@ -142,7 +142,7 @@ fn puts(keys: std::ops::Range<usize>) -> Txn {
 }
 
 #[test]
-fn ten_thousand_watchers_get_their_events_in_short_turns() {
+fn ten_thousand_watchers_get_their_events_in_short_event_loop_iterations() {
     for engine in ENGINES {
         let mut sim = cluster(1, engine, without_snapshots);
         (0..100).for_each(|at| drop(sim.run(1, &puts(at * 100..at * 100 + 100))));
@@ -197,7 +197,7 @@ fn a_watcher_misses_nothing_when_its_node_installs_a_snapshot() {
 }
 
 #[test]
-fn no_leader_is_said_once_after_three_seconds_and_not_in_an_election() {
+fn the_no_leader_notice_is_sent_once_after_three_seconds_and_not_in_an_election() {
     let mut sim = cluster(3, EngineKind::Memory, |_| ());
     let (leader, follower) = (sim.leader().unwrap(), sim.a_follower());
     let mut consumer = Consumer::of_all(&mut sim, follower);
@@ -244,7 +244,7 @@ fn a_quiet_watcher_hears_of_progress_every_five_seconds() {
 }
 
 #[test]
-fn a_stream_ends_with_its_rights_and_with_its_node() {
+fn a_watch_stream_ends_when_its_permissions_change_or_its_node_stops() {
     let mut sim = cluster(1, EngineKind::Memory, |_| ());
     assert_eq!(sim.ask(1, &["ACL", "SETUSER", "ann", "on", ">a", "~*", "+@versioned"]).0, ok());
     let acl_version = sim.node(1).roster().users().get(b"ann").unwrap().acl_version;
@@ -344,7 +344,7 @@ fn a_cluster_of_an_older_format_writes_nothing_and_tells_a_watcher_why() {
 }
 
 #[test]
-fn history_gives_way_before_a_write_is_refused() {
+fn history_is_compacted_before_a_write_is_refused() {
     const LIMIT: u64 = 8 << 20;
     let value = "v".repeat(16 << 10);
     for (engine, present, cause) in

@@ -39,14 +39,14 @@ fn cluster_that_serves_late_or_never_is_found() {
 }
 
 #[test]
-fn order_that_is_not_carried_out_is_found() {
+fn unfinished_operator_request_is_found() {
     let wrote = Some(after(Duration::ZERO));
     let waits = Progress { wrote, ..Progress::default() };
     assert_eq!(judged(waits, Some(&Request::CheckVotes)), 1, "once, and not for the probe again");
 }
 
 #[test]
-fn first_write_after_peace_is_one_that_was_asked_for_after_it() {
+fn recovery_time_counts_only_writes_sent_after_the_faults() {
     let mut history = History::default();
     let mut write = |called, returned| {
         let id = history.call(
@@ -64,7 +64,7 @@ fn first_write_after_peace_is_one_that_was_asked_for_after_it() {
 }
 
 #[test]
-fn vote_that_does_not_come_back_is_found() {
+fn member_that_does_not_regain_its_vote_is_found() {
     let members = |votes: &[(&str, bool)]| -> BTreeMap<String, bool> {
         votes.iter().map(|(name, votes)| ((*name).to_owned(), *votes)).collect()
     };
@@ -84,7 +84,7 @@ fn vote_that_does_not_come_back_is_found() {
 }
 
 #[test]
-fn removed_node_panic_and_unrest_are_found() {
+fn running_removed_node_panic_and_busy_loop_are_found() {
     assert!(removed::check([]).is_empty());
     assert_eq!(removed::check(["n1".to_owned(), "n2".to_owned()]).len(), 2);
     assert_eq!(panics::check("n1", &Ending::Exited), None);

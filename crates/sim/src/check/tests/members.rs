@@ -24,7 +24,7 @@ fn second_vote_and_second_leader_in_a_term_are_found() {
 }
 
 #[test]
-fn other_content_and_another_predecessor_are_found() {
+fn entry_with_different_content_or_predecessor_is_found() {
     let entry = |before, print| AppendedEntry { index: Index(7), term: Term(2), before, print };
     let mut logs = Logs::default();
     assert_eq!(logs.appended(entry(None, 5)), None);

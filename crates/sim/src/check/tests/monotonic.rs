@@ -70,7 +70,7 @@ fn counters_and_lists_that_shrink_are_found() {
 }
 
 #[test]
-fn past_of_another_key_is_found_by_its_revision() {
+fn stale_read_of_another_key_is_found_by_its_revision() {
     let writes = ["0 1 2 PUT v.0 a -> @10", "0 3 4 PUT v.0 b -> @20", "0 5 6 PUT v.1 c -> @30"];
     let then = |last| [writes[0], writes[1], writes[2], "stale 1 7 8 READ v.1 -> c@30", last];
     broken(&then("stale 1 9 10 READ v.0 -> b@20"), &[]);

@@ -34,7 +34,7 @@ fn stale_read_of_a_revision_is_found() {
 }
 
 #[test]
-fn register_of_which_no_revision_is_told_is_searched() {
+fn register_without_revisions_is_checked_by_search() {
     // If clients use only the Redis protocol, no reply contains a revision.
     let good = ["0 1 2 SET v.0 a -> OK", "0 3 4 SET v.0 b -> OK", "1 5 6 GET v.0 -> b"];
     broken(&good, &[]);
@@ -68,14 +68,14 @@ fn revisions_against_real_time_are_found() {
 }
 
 #[test]
-fn effect_of_a_named_write_that_comes_twice_is_found() {
+fn idempotent_write_that_is_applied_twice_is_found() {
     let lines = ["0 1 2 PUT v.0 a -> @10", "1 3 4 PUT v.0 b -> @20", "1 5 6 READ v.0 -> a@30"];
     let judgement = judge(&history(&lines));
     assert!(judgement.violations.iter().any(|it| it.property == "once"));
 }
 
 #[test]
-fn other_answer_to_a_named_write_is_found() {
+fn different_response_to_a_retried_idempotent_write_is_found() {
     let mut told = history(&["0 1 2 PUT v.0 a -> @10"]);
     told.repeats = vec![Repeat { of: 0, reply: Reply::Revision(10) }];
     assert_eq!(judge(&told).violations, []);
@@ -111,7 +111,7 @@ fn value_that_vanishes_is_found() {
 }
 
 #[test]
-fn unknown_write_stands_where_it_was_seen_or_nowhere() {
+fn unknown_write_is_ordered_only_if_its_value_was_read() {
     let lines = [
         "0 1 2 PUT v.0 a ? -",
         "1 3 4 PUT v.0 b -> @20",
@@ -131,7 +131,7 @@ fn refusal_without_a_reason_is_found() {
 }
 
 #[test]
-fn counter_is_its_own_witness() {
+fn counter_values_determine_the_order_of_increments() {
     let good = [
         "0 1 9 INCR n.0 -> :2",
         "1 2 8 INCR n.0 -> :1",
@@ -150,7 +150,7 @@ fn counter_is_its_own_witness() {
 }
 
 #[test]
-fn agrees_with_the_search_on_histories_by_chance() {
+fn agrees_with_the_search_on_random_histories() {
     // Three sessions write and read one register concurrently. The search needs no revisions. The
     // witness check gets revisions from a correct server, or in half of the runs from a faulty one.
     let (mut good, mut bad) = (0, 0);

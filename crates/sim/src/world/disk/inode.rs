@@ -182,7 +182,7 @@ mod tests {
     /// Recovery recognizes a torn write by whole missing sectors. No real disk loses the end of one
     /// sector and the start of the next.
     #[test]
-    fn what_a_torn_write_loses_are_whole_sectors_of_the_device() {
+    fn a_torn_write_loses_only_whole_device_sectors() {
         let (offset, len) = (1_234_u64, 20_000);
         let mut some_lost = false;
         for seed in 0..200 {

@@ -151,7 +151,7 @@ fn failed_sync_loses_bytes_that_readers_still_see() {
 }
 
 #[test]
-fn full_disk_refuses_growth_and_takes_overwrites() {
+fn full_disk_refuses_growth_but_accepts_overwrites() {
     let (world, host, env) = world(3);
     let file = write(&*env.disk, b"0123456789");
     world.disk(host).fill(4);
@@ -189,7 +189,7 @@ fn end_of_one_fault_leaves_the_others_alone() {
 }
 
 #[test]
-fn flipped_bit_is_there_for_good() {
+fn flipped_bit_is_permanent() {
     let (mut world, host, env) = world(4);
     let file = write(&*env.disk, &[0x55; 4096]);
     replace_file(&*env.disk, Path::new(FILE), &[0x55; 4096]).unwrap();
@@ -218,7 +218,7 @@ fn lock_is_exclusive_until_its_process_dies() {
 }
 
 #[test]
-fn renamed_directory_takes_its_files_along_or_stays() {
+fn directory_rename_is_kept_or_lost_together_with_its_files() {
     let mut found = BTreeSet::new();
     for seed in 0..50 {
         let (mut world, host, env) = world(seed);

@@ -165,7 +165,7 @@ mod tests {
     }
 
     #[test]
-    fn frames_are_named_wherever_the_stream_is_cut() {
+    fn frames_are_identified_in_chunks_of_any_size() {
         let message = |bytes: &[u8]| [&[2, 0, 0, 0][..], bytes].concat();
         let said = [
             PEER_MAGIC.to_vec(),
@@ -187,7 +187,7 @@ mod tests {
     }
 
     #[test]
-    fn clients_are_not_listened_to() {
+    fn client_connections_are_not_parsed() {
         let mut tap = Tap::default();
         assert!(tap.hear(&[b'*'; 100]).is_empty() && tap.buffer.is_empty());
         assert!(!tap.is_between_frames());

@@ -72,7 +72,7 @@ fn is_unknown(reply: &Frame) -> bool {
 }
 
 #[test]
-fn the_rest_of_a_batch_keeps_its_order_and_its_reads_and_is_honest_when_the_leader_fails() {
+fn a_divided_batch_keeps_its_order_and_reports_correct_outcomes_when_the_leader_fails() {
     check_seeds("random::batches", 20, |seed| play(seed, 0));
 }
 

@@ -344,7 +344,7 @@ fn clients_are_served_in_order_within_the_ceiling_and_what_fits_alone_is_not_ref
 
 #[cfg(feature = "planted-bugs")]
 #[test]
-fn planted_bugs_in_the_making_of_entries_are_found() {
+fn planted_bugs_in_building_log_entries_are_found() {
     use quorate_consensus::planted::Planted;
 
     // The seeds without blocked moves, and those at the limit.
