@@ -285,7 +285,7 @@ mod tests {
     }
 
     #[test]
-    fn constants_helpers_and_tables_that_are_only_looked_into_are_no_state() {
+    fn constants_helpers_and_read_only_tables_are_stateless() {
         for text in [
             "redis.register_function('f', function() local n = 0 n = n + 1 return {n} end)",
             "local A, B, C = 2 ^ 10, 'x' .. redis.REDIS_VERSION, true
@@ -303,7 +303,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_function_can_change_is_state() {
+    fn a_value_that_a_function_can_modify_makes_a_library_stateful() {
         for text in [
             "local n = 0 local function f() n = n + 1 end",
             "local n = 0 local function f() return function() return function() n = 1 end end end",

@@ -73,7 +73,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_script_that_was_not_used_for_longest_goes_first() {
+    fn the_least_recently_used_script_is_evicted_first() {
         let mut cache = Cache::default();
         for number in 0..ENTRIES_MAX {
             cache.insert(number.to_string().as_bytes(), (), 0);
@@ -85,7 +85,7 @@ mod tests {
     }
 
     #[test]
-    fn a_script_that_is_too_large_is_not_kept_and_drives_no_other_out() {
+    fn an_oversized_script_is_not_cached_and_evicts_no_other_script() {
         let mut cache = Cache::default();
         cache.fit(1000);
         cache.insert(b"small", (), 20);

@@ -56,7 +56,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_script_has_the_name_that_redis_gives_it() {
+    fn a_script_has_the_same_sha1_as_in_redis() {
         assert_eq!(&sha1_hex(b"return 1"), b"e0e1f9fabfc9d4800c877a703b823ac0578ff8db");
     }
 }

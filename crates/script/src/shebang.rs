@@ -98,12 +98,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_script_without_a_first_line_of_its_own_is_compatible() {
+    fn a_script_without_a_shebang_has_the_compatible_flag() {
         assert_eq!(split(b"return 1"), Ok((Flags::COMPATIBLE, &b"return 1"[..])));
     }
 
     #[test]
-    fn the_first_line_is_read_and_its_end_is_kept() {
+    fn the_shebang_is_parsed_and_its_newline_is_kept() {
         let (flags, rest) = split(b"#!lua flags=no-writes,allow-oom\nreturn 1").unwrap();
         assert!(flags.has(Flags::NO_WRITES) && flags.has(Flags::ALLOW_OOM));
         assert!(!flags.has(Flags::ALLOW_STALE) && !flags.has(Flags::COMPATIBLE));
@@ -112,7 +112,7 @@ mod tests {
     }
 
     #[test]
-    fn a_first_line_that_is_wrong_is_refused_in_the_words_of_redis() {
+    fn an_invalid_shebang_is_refused_with_the_same_error_as_in_redis() {
         for (body, message) in [
             ("#!lua", "Invalid script shebang"),
             ("#!python\n", "Unexpected engine in script shebang: #!python"),

@@ -73,7 +73,7 @@ fn nothing_is_copied_before_the_limit_is_checked() {
 }
 
 #[test]
-fn arguments_and_the_code_count() {
+fn arguments_and_code_count_towards_the_memory_limit() {
     let mut machine = Interpreter::new(Limits::of_memory(MIB));
     let args = [vec![b'x'; MIB].into()];
     let ran = machine.run(b"return 1", &[], &args, &mut Keys::default());
@@ -86,7 +86,7 @@ fn arguments_and_the_code_count() {
 }
 
 #[test]
-fn garbage_and_kept_scripts_leave_a_script_its_memory() {
+fn garbage_and_cached_scripts_do_not_exhaust_a_scripts_memory() {
     let mut machine = Interpreter::new(Limits::of_memory(2 * MIB));
     for number in 0..200 {
         let body = format!("local n = {number} {}", "n = n + 1 ".repeat(1000));

@@ -85,12 +85,12 @@ fn replies_are_converted_both_ways() {
 }
 
 #[test]
-fn errors_say_what_redis_says() {
+fn error_messages_match_redis() {
     check("errors");
 }
 
 #[test]
-fn scripts_see_what_redis_shows_and_change_nothing() {
+fn scripts_see_the_globals_of_redis_and_cannot_modify_them() {
     check("sandbox");
 }
 

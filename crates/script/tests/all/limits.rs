@@ -21,7 +21,7 @@ const CATCHING: [&str; 4] = [
 ];
 
 #[test]
-fn nothing_catches_what_the_host_refuses() {
+fn a_script_cannot_catch_a_halt_from_the_host() {
     let mut machine = Interpreter::new(Limits::default());
     for catching in CATCHING {
         for (command, halt) in [("kill", Halt::Killed), ("cold", Halt::Cold)] {
@@ -36,7 +36,7 @@ fn nothing_catches_what_the_host_refuses() {
 }
 
 #[test]
-fn a_script_without_an_end_is_ended() {
+fn an_endless_script_is_halted() {
     let mut machine = Interpreter::new(Limits::default());
     let loops = [
         "function() while true do end end",
@@ -60,7 +60,7 @@ fn a_script_without_an_end_is_ended() {
 }
 
 #[test]
-fn a_script_that_stays_where_the_stacks_are_full_is_ended() {
+fn a_script_that_loops_at_the_stack_limit_is_ended() {
     let mut machine = Interpreter::new(Limits::default());
     let mut scripts = vec![
         "local function try() if not pcall(try) then try() end end try()".to_owned(),
@@ -143,7 +143,7 @@ fn the_host_is_asked_in_proportion_to_the_work() {
 }
 
 #[test]
-fn short_scripts_are_asked_seldom_and_add_up() {
+fn short_scripts_rarely_ask_the_host_but_their_work_adds_up() {
     let mut machine = Interpreter::new(Limits::default());
     let mut host = Keys::default();
     for _ in 0..1000 {
@@ -215,7 +215,7 @@ fn a_small_table_that_is_a_large_reply_is_refused() {
 }
 
 #[test]
-fn functions_that_c_would_not_end_answer_at_once() {
+fn calls_that_would_hang_in_the_c_implementation_return_immediately() {
     let mut machine = Interpreter::new(Limits::default());
     for (script, reply) in [
         ("return string.rep('', 2^50)", "\"\""),
@@ -231,7 +231,7 @@ fn functions_that_c_would_not_end_answer_at_once() {
 }
 
 #[test]
-fn a_script_that_wants_too_much_memory_hears_of_it_and_the_next_one_runs() {
+fn a_script_that_exceeds_its_memory_limit_fails_and_the_next_script_runs() {
     let mut machine = Interpreter::new(Limits::of_memory(8 * 1024 * 1024));
     for script in [
         "local s = 'x' while true do s = s .. s end",
@@ -246,7 +246,7 @@ fn a_script_that_wants_too_much_memory_hears_of_it_and_the_next_one_runs() {
 }
 
 #[test]
-fn depth_is_an_error() {
+fn excessive_recursion_or_nesting_does_not_crash_the_process() {
     let mut machine = Interpreter::new(Limits::default());
     for script in [
         "local function f() return f() + 1 end return f()",
