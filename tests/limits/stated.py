@@ -148,7 +148,7 @@ CHANNEL = limit("channel", "64 KiB", COMMANDS, "CHANNEL_BYTES_MAX", row("size of
 SUBSCRIPTIONS = limit("subscriptions", "262,144", ONLY_RESP, "SUBSCRIPTIONS_MAX", row("subscriptions"))
 SUBSCRIPTION_BYTES = limit("subscription-bytes", "64 MiB", ONLY_RESP, "SUBSCRIPTION_BYTES_MAX", row("subscriptions", "256"))
 UNDELIVERED = limit("undelivered", "64 MiB", ONLY_RESP, "", row("pub/sub messages awaiting dispatch to subscribers", "64 MiB"),
-                    elsewhere=("crates/node/src/pubsub/tests.rs::a_message_for_which_the_queue_has_no_space_is_refused",
+                    elsewhere=("crates/node/src/clients/pubsub/tests.rs::a_message_for_which_the_queue_has_no_space_is_refused",
                                "a client can't keep a node from delivering"))
 MESSAGES_OF_ONE = limit("messages-of-one", "32 MiB", ONLY_RESP, "SUBSCRIBER_BYTES_MAX", row("unread pub/sub messages per subscriber"))
 MESSAGES = limit("messages", "64 MiB", ONLY_RESP, "MESSAGE_BYTES_MAX", row("unread pub/sub messages per node"))
@@ -189,7 +189,7 @@ STRANGER_REQUEST = limit("stranger-request", "8 KiB", ETCD, "ETCD_STRANGER_BYTES
 
 ROUTED_MESSAGES = limit("routed-messages", "64 MiB", ONLY_RESP, "",
                         row("with shards: keyspace events and messages from scripts, queued for publication by the root group"),
-                        elsewhere=("crates/node/src/pubsub/root_hub.rs::messages_for_which_the_way_to_the_root_has_no_space_are_counted_as_lost",
+                        elsewhere=("crates/node/src/clients/pubsub/root_hub.rs::messages_for_which_the_way_to_the_root_has_no_space_are_counted_as_lost",
                                    "a client can't keep the root from taking them"))
 
 # The cluster
