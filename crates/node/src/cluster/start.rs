@@ -33,8 +33,8 @@ impl<'a> FirstState<'a> {
     ) -> Self {
         let shards = local.config.sharding.shards();
         let shards = (shards != 0).then(|| GroupShardingRole::of_root(shards, members, format));
-        // Several initial members must create identical states even if their settings differ, so
-        // their first leader stores the presentation instead.
+        // Multiple initial members must create identical states even if their settings differ. In
+        // that case, the first leader stores the advertised topology settings later.
         let presentation = (members.len() == 1 && format >= PRESENTATION_FORMAT)
             .then(|| crate::context::presentation::initial(&local.config));
         Self { cluster, members, format, shards, presentation }

@@ -14,7 +14,7 @@ use crate::context::config::Config;
 /// one master.
 pub(crate) const ONE_MASTER_FORMAT: u64 = 5;
 
-/// Returns the presentation of a cluster that is created with `config`.
+/// Returns the advertised topology settings of a cluster that is created with `config`.
 pub(crate) fn initial(config: &Config) -> AdvertisedTopologySettings {
     AdvertisedTopologySettings {
         is_always_primary: config.initial_always_primary,
@@ -23,7 +23,8 @@ pub(crate) fn initial(config: &Config) -> AdvertisedTopologySettings {
     }
 }
 
-/// Returns the stored presentation, or else the presentation that the leader must store.
+/// Returns the cluster's stored topology settings or, if there are none yet, the settings that the
+/// leader must store.
 pub(crate) fn of_cluster(config: &Config, replica: &Replica) -> AdvertisedTopologySettings {
     match replica.catalog().presentation() {
         Some(stored) => stored,
@@ -40,7 +41,7 @@ pub(crate) fn of_cluster(config: &Config, replica: &Replica) -> AdvertisedTopolo
     }
 }
 
-/// Returns the presentation that this node's clients see.
+/// Returns the advertised topology settings that apply to this node's clients.
 pub(crate) fn of_node(config: &Config, replica: &Replica) -> AdvertisedTopologySettings {
     let cluster = of_cluster(config, replica);
     let inherited = cluster.is_always_primary
@@ -53,7 +54,8 @@ pub(crate) fn of_node(config: &Config, replica: &Replica) -> AdvertisedTopologyS
     }
 }
 
-/// Returns true for a sharded cluster of 0.4.0, whose clients know a master for each shard.
+/// Returns true for a sharded cluster in the format of version 0.4.0, which advertised a master for
+/// each shard to Redis Cluster clients.
 fn had_direct_routing(replica: &Replica) -> bool {
     replica.format() < ONE_MASTER_FORMAT && replica.catalog().layout().is_some()
 }

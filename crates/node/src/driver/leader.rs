@@ -38,7 +38,8 @@ impl Leadership {
         self.0.as_deref().filter(|leader| leader.term == replica.term() && replica.is_leading())
     }
 
-    /// Returns the members that store no entries. Only the leader knows any.
+    /// Returns the stalled members, which respond but store no new entries. The result is empty
+    /// unless this node is the leader.
     pub(crate) fn stalls(&self, replica: &Replica) -> &Stalls {
         static NONE: Stalls = Stalls::NONE;
         self.get(replica).map_or(&NONE, |leader| &leader.stalls)
@@ -54,7 +55,8 @@ impl Leadership {
 }
 
 impl Driver {
-    /// Takes up the leader's duties. Call this when the first entry of this node's term is applied.
+    /// Creates the leader-only state. Call this when the first entry of this node's term is
+    /// applied.
     pub(super) fn begin_to_lead(&mut self) {
         self.replica.begin_to_lead();
         self.leadership.0 =
@@ -83,7 +85,7 @@ impl Driver {
         leader.announcer.on_tick(local, replica);
         leader.lease_clock.on_tick(replica, local.config.pace.tick);
         leader.compactor.on_tick(&self.history, local, replica, self.volume.free_bytes);
-        // The member table of any other node may be outdated.
+        // Only the leader logs the cause, because another node's member table may be outdated.
         health.split_brain.log_cause();
     }
 
@@ -96,7 +98,8 @@ impl Driver {
         leader.compactor.end_turn(&mut self.history, &mut self.replica)
     }
 
-    /// Handles a frame that the member `from` repeats until a leader has received it.
+    /// Handles a zone or status report from the member `from`. A node that is not the leader
+    /// ignores the frame, which is safe because the sender repeats it.
     pub(super) fn hear_as_leader(&mut self, from: NodeId, frame: Frame) {
         let Self { replica, leadership, health, .. } = self;
         let is_member = replica.members().get(from).is_some();

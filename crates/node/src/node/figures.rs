@@ -153,7 +153,7 @@ fn gossip(Driver { replica, health, local, .. }: &Driver, figures: &mut Figures)
     heard.iter().for_each(|(labels, _, delay)| figures.labelled(labels, seconds(*delay)));
 }
 
-/// Adds the settings that determine the topology which the clients of each member see.
+/// Adds each member's settings that determine the topology advertised to its clients.
 fn presentations(Driver { replica, health, local, .. }: &Driver, figures: &mut Figures) {
     let own = crate::context::presentation::of_node(&local.config, replica);
     let known = Vec::from_iter(replica.members().iter().filter_map(|(node, member)| {

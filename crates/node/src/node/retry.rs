@@ -28,7 +28,8 @@ impl Node {
     /// Repeats `attempt` while the leader rejects it because of another change, for at least one
     /// election timeout. The leader validates each attempt against the then current members.
     ///
-    /// A shard does not retry, because its node derives every change anew from the root group.
+    /// A shard member does not retry, because its node recomputes every membership change from the
+    /// root group's state.
     pub(super) async fn retry_while_busy<F>(&self, attempt: impl Fn() -> F) -> Outcome
     where
         F: Future<Output = Outcome>,

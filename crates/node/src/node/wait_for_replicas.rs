@@ -21,8 +21,8 @@ const POLL_INTERVAL_MAX: Duration = Duration::from_millis(50);
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl Node {
-    /// Waits until `replicas` members have the entry at `index`, or until the timeout (0: none).
-    /// Returns how many have it.
+    /// Waits until `replicas` members have stored the entry at `index`, or until the timeout (0
+    /// means no timeout). Returns the number of members that have stored the entry.
     pub(crate) async fn wait_for_replicas(
         &self,
         index: u64,
@@ -76,7 +76,7 @@ impl Node {
     }
 }
 
-/// How many other members hold `index` durably; `None` on a follower.
+/// Returns the number of other members that have durably stored `index`, or `None` on a follower.
 fn replicas_with(replica: &Replica, index: Index) -> Option<u64> {
     let progress = replica.group()?.progress();
     let own = replica.node();

@@ -15,9 +15,9 @@ use quorate_env::Mono;
 pub(crate) struct Shortfall {
     /// The index of the missing entry, and when another member reported having applied it.
     missing: Option<(u64, Mono)>,
-    /// The index to raise the watermark to with the next upload attempt.
+    /// The log index to which the next upload attempt must raise the archive watermark.
     due: Option<u64>,
-    /// The highest index that this member has raised the watermark to.
+    /// The highest log index to which this member has raised the archive watermark.
     recorded: u64,
 }
 
@@ -45,8 +45,8 @@ impl Shortfall {
         self.recorded = self.recorded.max(index);
     }
 
-    /// True if the watermark demands entries after `archived`. These entries must be uploaded
-    /// even if they contain no client write.
+    /// True if the archive watermark requires entries after `archived`. These entries must be
+    /// uploaded even if they contain no client write.
     pub(crate) fn expects_entries_after(&self, archived: u64) -> bool {
         self.recorded > archived
     }

@@ -141,7 +141,8 @@ impl DiskWatch {
         events: &mut Events,
     ) {
         let now = replica.now();
-        // The measurement, and the worst disk that would justify a leadership transfer.
+        // `measured` is the state of this node's disk. `target_worst` is the worst disk state that
+        // another voter may have for a leadership transfer to be worthwhile.
         let (measured, target_worst) = match replica.log_delay() {
             _ if replica.disk_state() >= DiskState::LowOnSpace => {
                 (DiskReport::RecentlyFull, DiskReport::Stalled(Duration::MAX))

@@ -111,7 +111,7 @@ pub(crate) struct Gossip {
     alarms: AlarmKinds,
     /// The memory limit and the alarms in this node's last periodic health report.
     last_sent: (u64, AlarmKinds),
-    /// The disk in this node's last health report.
+    /// The disk state that this node sent in its last health report.
     own_disk: DiskReport,
     pub(crate) machines: Machines,
 }
@@ -146,7 +146,8 @@ impl Gossip {
         self.last_reports.iter().filter(has_raised).map(|(node, _)| *node).collect()
     }
 
-    /// The disk in the latest health report from `node`, or a fast disk if there is no report.
+    /// The disk state in the latest health report from `node`. Without a report, the disk is
+    /// assumed to be fast.
     pub(crate) fn disk(&self, node: NodeId) -> DiskReport {
         self.last_reports.get(&node).map(|last| last.report.disk).unwrap_or_default()
     }

@@ -36,8 +36,9 @@ impl MemberFormats {
         local: &LocalNode,
         replica: &Replica,
     ) -> Option<ConfigurationChange> {
-        // Format 5 without a stored presentation changes the Cluster map. The entry that stores the
-        // presentation therefore also raises the format, and takes format 4 directly to format 6.
+        // Format 5 changes the Redis Cluster slot map that clients see, unless the topology
+        // settings are stored. The entry that stores these settings therefore also raises the
+        // format, and upgrades format 4 directly to format 6.
         let needs_presentation = !local.is_shard()
             && replica.catalog().presentation().is_none()
             && replica.format() + 1 >= ONE_MASTER_FORMAT;

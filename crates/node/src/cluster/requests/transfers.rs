@@ -66,7 +66,8 @@ impl Transfers {
         let target = match to {
             None if replica.group().is_some_and(quorate_consensus::Group::is_alone) => {
                 let why = "the leader is the only voter; add or promote another voter first";
-                // Releases report this case as retryable, because a learner may be promoted soon.
+                // Earlier releases report this error as retryable too, because a learner may be
+                // promoted soon.
                 return respond(reply_to, Err(Error::not_applied(why)));
             }
             None => gossip.best_successor(replica),

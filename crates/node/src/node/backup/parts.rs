@@ -156,7 +156,7 @@ pub fn put_census(out: &mut Vec<u8>, databases: &[DatabaseCensus]) {
     }
 }
 
-/// Reads what [`put_census`] wrote.
+/// Decodes the database IDs and key counts written by [`put_census`].
 ///
 /// # Errors
 /// The bytes are malformed or end early.

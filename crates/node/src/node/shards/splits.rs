@@ -66,8 +66,8 @@ impl Node {
         Config { origin, ..self.config_of_shard(plan.child) }
     }
 
-    /// Returns the reason against splits that result in `namespaces`, if those splits would divide
-    /// one of this group's search indexes.
+    /// Returns an error message if the splits that result in `namespaces` would divide one of this
+    /// group's search indexes.
     pub fn index_conflict(&self, namespaces: &Namespaces) -> Option<String> {
         self.driver.borrow().replica.keyspace().index_conflict(namespaces)
     }
