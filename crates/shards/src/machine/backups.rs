@@ -101,7 +101,7 @@ fn encode_part(Part { state, keys }: Part, census: &[DatabaseCensus]) -> Bytes {
     out.into()
 }
 
-/// Reads what [`encode_part`] wrote.
+/// Decodes a shard's entry in the table of contents, as written by [`encode_part`].
 fn decode_part(bytes: Bytes) -> Result<(Part, Vec<DatabaseCensus>), DecodeError> {
     let decoder = &mut Decoder::new(bytes);
     let state = Point { index: decoder.varint()?, at_ms: decoder.varint()? };

@@ -51,7 +51,7 @@ impl Machine {
         let answer = member.ask(|node| async move { node.kept_bytes().await });
         let machine = self.clone();
         self.0.env.tasks.spawn(Box::pin(async move {
-            // There is no answer if the member has closed.
+            // The result is `None` if the member has stopped.
             let bytes = answer.await.transpose().unwrap_or_else(|error| {
                 tracing::warn!(
                     shard = shard.0,

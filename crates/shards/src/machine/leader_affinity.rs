@@ -15,9 +15,10 @@ use super::Machine;
 use super::overview::ClusterOverview;
 
 const SAMPLE_EVERY: Duration = Duration::from_secs(2);
-/// The traffic that makes a node the client node, which keeps a leadership that it already has.
+/// The write traffic that makes a node the shard's client node. A client node that already leads
+/// the shard keeps the leadership.
 const KEEP: Threshold = Threshold { percent: 75, writes: 10, samples: 3 };
-/// The traffic that justifies a transfer to the client node.
+/// The write traffic that justifies transferring the shard's leadership to the client node.
 const TRANSFER: Threshold = Threshold { percent: 90, writes: 20, samples: 5 };
 /// How long a node remains the client node after its last sample that met [`KEEP`].
 const KEEP_FOR: Duration = Duration::from_secs(20);
@@ -25,7 +26,8 @@ const KEEP_FOR: Duration = Duration::from_secs(20);
 /// every transfer, the shard stays below the threshold of the alert `QuorateManyElections`.
 const TRANSFER_INTERVAL: Duration = Duration::from_secs(600);
 
-// Nodes sample at different times, and the target must be ready to keep what it receives.
+// Nodes sample at different times, so `KEEP` must be easier to meet than `TRANSFER`. The target
+// must already regard itself as the client node when it receives the leadership.
 const _: () = assert!(KEEP.samples + 1 < TRANSFER.samples && KEEP.percent < TRANSFER.percent);
 
 /// The share and number of a shard's writes that one node must receive in consecutive samples.
@@ -70,7 +72,8 @@ impl Affinity {
         }
         if leader != 0 && leader != self.last_leader {
             self.last_leader = leader;
-            // All replicas start the interval, because any of them can be a later leader.
+            // Every replica starts the `TRANSFER_INTERVAL`, because any replica can become the
+            // leader later.
             if self.client_node == Some(leader) {
                 self.next_transfer = now + TRANSFER_INTERVAL;
             }
@@ -112,13 +115,15 @@ impl Affinity {
 impl Machine {
     /// Updates the client node of each local shard.
     pub(super) fn track_client_nodes(&self, overview: &ClusterOverview) {
-        // With direct routing, clients follow the leaders, so any distribution would be permanent.
+        // With direct routing, clients send their writes to the current leaders, so affinity would
+        // make any distribution of leaders permanent.
         let is_enabled = !self.root().routes_directly();
         let now = self.0.env.clock.now();
         let mut before = self.0.affinities.take();
         for member in self.members() {
             let report = member.report();
-            // A node without a replica prefers the leader, and its writes count as the leader's.
+            // A node without a replica prefers to forward writes to the leader, where they count as
+            // the leader's own. The counts are therefore valid only if every node has a replica.
             let is_on_all_nodes = report.status.members.len() >= overview.root.members.len();
             if is_enabled && report.serves && is_on_all_nodes {
                 let mut affinity = before.remove(&member.shard()).unwrap_or_default();

@@ -40,7 +40,8 @@ fn with_quota(
     bytes: u64,
 ) -> Result<Layout, String> {
     let ClusterOverview { root, layout, table, .. } = overview;
-    // Nodes report no loads before the first split, but the root group knows the lowest limit.
+    // Nodes do not report their memory limits before the first split, but the root group knows the
+    // lowest limit.
     let is_limited = layout.version == 0 && root.max_memory_bytes != u64::MAX;
     if !is_limited && !quota::are_enforced(root, table.loads.values().map(|it| it.max_memory_bytes))
     {

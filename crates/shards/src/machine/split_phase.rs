@@ -56,7 +56,8 @@ impl Phase {
         let mut next = Layout { split: None, wish: RequestedSplitOutcome::GoOn, ..layout.clone() };
         match self {
             Self::Copying | Self::SlotsReleased => return None,
-            // The parent may already have taken the slots back, so the adoption must win.
+            // After `shard adopt`, the parent may already have taken the slots back, so the child
+            // must not be added to the shard map.
             Self::ChildServing if layout.wish == RequestedSplitOutcome::Adopt => return None,
             Self::ChildServing => {
                 next.map = Arc::new(layout.map.after(plan)?);

@@ -129,7 +129,8 @@ impl Machine {
             let shard = member.shard();
             let report = member.report();
             let status = Arc::clone(&report.status);
-            // The client node offers no successors, so that no node plans to move this leadership.
+            // A leader on the node that receives most of the shard's writes reports no successors,
+            // so that no node plans to move this leadership.
             let has_clients = self.client_node(&overview.root, shard) == Some(status.id.as_str());
             let successors = if has_clients { Vec::new() } else { report.successors.clone() };
             let lacks_copy = self.0.overdue_copies.borrow().contains(&shard);

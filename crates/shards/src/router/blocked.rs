@@ -26,7 +26,7 @@ pub(super) struct Blocked {
     /// The router has withdrawn the command from its member in order to send it again. The
     /// resulting nil reply triggers that retry, and is not passed to the client.
     pub(super) is_recalled: bool,
-    /// The client, if the command consumes something.
+    /// The client that receives the popped elements, if the blocking command consumes data.
     pub(super) recipient: Option<Arc<dyn Recipient>>,
 }
 

@@ -37,7 +37,8 @@ pub(super) struct Client {
     pub(super) tracking: Option<Box<Tracking>>,
     /// The keys that the client's next request reads, to be tracked for client-side caching.
     pub(super) tracked: Option<Box<OwnedArgs>>,
-    /// Set while the rounds of writes count this client, until its next response arrives.
+    /// Set while this client counts as a participant of a write round (group commit), until its
+    /// next response arrives.
     round: Option<Epoch>,
     read_pipeline: ReadPipeline,
     waker: Option<Waker>,
@@ -120,7 +121,8 @@ impl Client {
                     self.round = Some(routes.rounds.join());
                 }
             }
-            // The root group's responses are collected one at a time, so no read waits for them.
+            // Responses from the root group are collected one at a time, so its reads are not part
+            // of the read pipeline.
             if is_plain_read && upstream != ROOT_UPSTREAM {
                 self.read_pipeline.on_read(sequence, self.queue.is_empty());
             }
@@ -215,7 +217,8 @@ impl Client {
             }
             return;
         }
-        // A replay needs the copy in order to repeat the request.
+        // Keep the saved request while the client has a backlog, because a replay may have to send
+        // the request again.
         if self.backlog.queues.is_empty() && submission.is_answered() {
             routes.buffer_pool.recycle(submission.saved.take());
         }

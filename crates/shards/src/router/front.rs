@@ -57,9 +57,9 @@ impl View {
 pub struct MainThread {
     env: Env,
     view: watch::Receiver<View>,
-    /// A sender, because a router needs the channel to stay open after the node has stopped.
+    /// Holding a sender keeps the channel open after the node has stopped, which a router requires.
     route_changes: watch::Sender<()>,
-    /// Holds at most a few jobs for each shard, and the large values to free.
+    /// The jobs for the main thread: at most a few for each shard, and large values to be freed.
     jobs: mpsc::UnboundedSender<Job>,
     node_wide: NodeWide,
     request_timeout: Duration,
@@ -147,7 +147,8 @@ impl ShardAccess for MainThread {
         self.run(move |host| match shard {
             ShardId::ROOT => relay::start_here(&host.env, &host.machine, exchange),
             _ if host.local(shard) == Local::Serving => host.relay(shard, exchange),
-            // The view was outdated. The router retries the requests that it has queued.
+            // This thread's view of the local members was outdated. Closing the exchange makes the
+            // router retry the queued requests.
             _ => exchange.end(),
         });
     }

@@ -44,7 +44,8 @@ async fn create(shared: &Rc<Shared>, request: SavedRequest) -> Answer {
     let mut session = RoutedSession::open(shared);
     match count_indexes(&mut session, &call).await {
         Ok(0) => {}
-        // The index may stem from an earlier try, whose reply only its shard has stored.
+        // An earlier attempt with the same idempotency key may have created the index. Only the
+        // index's shard has stored that reply, so send the command there.
         Ok(1)
             if call.idempotency.is_some() && is_in_own_shard(shared, &mut session, &call).await => {
         }
@@ -52,7 +53,8 @@ async fn create(shared: &Rc<Shared>, request: SavedRequest) -> Answer {
         Err(failure) => return failure,
     }
 
-    // Only the creation runs as the client, whose permissions may hide other indexes.
+    // Only `FT.CREATE` itself runs with the client's permissions, because those permissions could
+    // hide other indexes from the listings.
     let mut as_client = RoutedSession::open(shared);
     as_client.submit_for(&request.caller, call);
     let reply = next_answer(&mut as_client).await?;
@@ -99,7 +101,8 @@ async fn is_in_own_shard(
     let Some(shard) = own_shard(shared, creation) else { return false };
     session.submit_to(shard, internal_call(CommandId::FtList, creation.db, None).as_call());
     let name = Reply::bulk(creation.args.at(1));
-    // After a failure, the shard itself must decide whether the command is a repetition.
+    // If the listing fails, return true, so that the shard itself decides whether the command is a
+    // retry.
     !matches!(next_answer(session).await, Ok(Reply::Set(names)) if !names.contains(&name))
 }
 

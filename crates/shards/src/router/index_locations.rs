@@ -73,7 +73,7 @@ impl IndexLocations {
         if let Certainty::Unconfirmed(due) = &mut location.certainty
             && *due <= now
         {
-            // Only this search waits for the other shards.
+            // Postpone the next confirmation, so that only this search waits for all shards.
             *due = now + CONFIRMATION_INTERVAL;
             return None;
         }

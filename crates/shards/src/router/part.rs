@@ -62,7 +62,8 @@ pub(super) enum State {
 pub(super) struct Part {
     pub(super) shard: ShardId,
     pub(super) target: PartScope,
-    /// The layout from which the part was made, unless that layout is plain.
+    /// The layout with which the part was routed. `None` if that layout assigns keys by hash slots
+    /// only and has no planned split.
     pub(super) routed_with: Option<Rc<Layout>>,
     pub(super) side: Side,
     pub(super) state: State,
@@ -126,8 +127,8 @@ impl Part {
         layout.map.iter().map(|(shard, _)| Self::for_shard(layout, shard)).collect()
     }
 
-    /// Creates a part for the group that owns `scope`. `side` is called only if that group is about
-    /// to give a namespace away.
+    /// Creates a part for the group that owns `scope`. `side` is called only if a planned split of
+    /// that group creates a new namespace.
     #[inline]
     pub(super) fn for_scope(
         layout: &Rc<Layout>,

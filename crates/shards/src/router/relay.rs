@@ -231,7 +231,7 @@ impl Relay {
         self.reclaim_pops();
     }
 
-    /// Returns the elements of all unanswered pops, because their replies can no longer reach the
+    /// Puts back the elements of all unanswered pops, because their replies can no longer reach the
     /// router.
     fn reclaim_pops(&mut self) {
         for mut client in self.clients.drain(..).flatten() {
@@ -541,7 +541,8 @@ impl Client {
             if let Some(sent_pops) = &mut sent_pops {
                 let pop = self.pop.take_if(|_| self.unanswered.is_empty());
                 let popped = pop.and_then(|pop| pop.popped(answer.as_ref().ok()?));
-                // A client sends its next command only after the response to its pop.
+                // A client sends its next command only after it has received the response to its
+                // pop, so this response confirms the delivery of the previous one.
                 if let Some(previous) =
                     std::mem::replace(&mut self.sent_pop, sent_pops.record(popped))
                 {

@@ -100,9 +100,9 @@ impl Client {
         }
     }
 
-    /// Lets the shards continue whose drain the client's oldest request waits for. A shard pauses
-    /// until the client has read its large responses, but the client can read nothing before the
-    /// response to that request.
+    /// Unpauses each shard whose drain blocks the client's oldest request, to avoid a deadlock. A
+    /// shard pauses until the client has read its large responses, but the client cannot read them
+    /// before the response to its oldest request.
     fn unpause_drains(&mut self, routes: &Routes) {
         for part_id @ (sequence, index) in std::mem::take(&mut self.backlog.large_responses) {
             let submission = self.queue.get_mut(position_of(sequence, self.first_sequence));
@@ -155,7 +155,8 @@ impl Client {
             if queue.phase >= Phase::Rejected
                 && let Some(&(sequence, index)) = queue.held.first()
             {
-                // Postpone the replay until it can achieve something, so that one is enough.
+                // Postpone the replay until the first held part can be sent on a new route, so that
+                // one replay is enough.
                 let submission = submission_at(&mut self.queue, sequence, self.first_sequence);
                 if routes.awaits_change(submission.parts.at(index)) {
                     continue;

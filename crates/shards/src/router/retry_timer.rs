@@ -29,7 +29,7 @@ impl RetryClock {
     }
 }
 
-/// The default timer is stopped.
+/// Measures how long one request has been retried. The default timer is stopped.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct RetryTimer {
     since: Option<Mono>,

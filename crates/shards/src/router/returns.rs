@@ -67,7 +67,7 @@ struct State {
     links: BTreeMap<u64, BTreeMap<u64, (Mono, Popped)>>,
     /// The ended links whose [`RECEIPT_TIMEOUT`] has not been started yet.
     ended: Vec<u64>,
-    /// The returns that have not been started yet.
+    /// The undelivered elements whose return to their keys has not been started yet.
     queued: Vec<Undelivered>,
     /// Each task that awaits a pop or returns an element holds a clone.
     running: Arc<()>,
@@ -78,7 +78,7 @@ impl Returns {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Counts the returns that a graceful shutdown must wait for.
+    /// Counts the pending returns of undelivered elements, which a graceful shutdown must wait for.
     pub(crate) fn pending(&self) -> usize {
         let state = self.lock();
         state.queued.len() + Arc::strong_count(&state.running) - 1
@@ -91,7 +91,7 @@ impl Returns {
         }
     }
 
-    /// Cancels `pop`, which is outstanding in a member's `session`, and returns any popped
+    /// Cancels `pop`, which is outstanding in a member's `session`, and puts back any popped
     /// elements.
     pub(super) async fn reclaim(&self, session: &mut dyn Session, pop: Pop) {
         let _running = Arc::clone(&self.lock().running);
@@ -100,15 +100,16 @@ impl Returns {
         self.enqueue(undelivered.popped);
     }
 
-    /// Returns the elements of the responses that `receipt` does not cover. A repeated receipt has
-    /// no effect.
+    /// Puts back the popped elements of the responses that `receipt` does not cover. A repeated
+    /// receipt has no effect.
     pub(crate) fn settle(&self, receipt: Receipt) {
         let mut sent = self.lock().links.remove(&receipt.link).unwrap_or_default();
         let lost = sent.split_off(&receipt.responses);
         self.enqueue(lost.into_values().map(|(_, popped)| popped).collect());
     }
 
-    /// Executes the returns through `router`. Runs on the root group's thread.
+    /// Returns undelivered elements to their keys through `router`. Runs on the root group's
+    /// thread.
     pub(super) async fn run(self, env: Env, router: Weak<Shared>) {
         loop {
             self.has_work.notified().await;

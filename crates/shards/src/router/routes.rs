@@ -107,7 +107,8 @@ pub(super) struct Routes {
     /// Incremented whenever the shard layout or a shard's current upstream changes.
     pub(super) version: u64,
     pub(super) routes: Vec<Route>,
-    /// Leads to [`ROOT_UPSTREAM`] on the main thread, and to a relay on a front thread.
+    /// The route to the root group. It uses [`ROOT_UPSTREAM`] on the main thread, and a relay on a
+    /// front thread.
     pub(super) root_route: Route,
     pub(super) upstreams: Vec<Option<Upstream>>,
     /// The upstreams whose batches have not been sent yet.
@@ -118,7 +119,8 @@ pub(super) struct Routes {
     /// This node's default read consistency. The router sends it explicitly, because a member on
     /// another node may have a different default.
     pub(super) consistency: Consistency,
-    /// `None` on a front thread, whose clients track no keys.
+    /// The node's limit on keys tracked for client-side caching. `None` on a front thread, whose
+    /// clients track no keys.
     tracked_keys_max: Option<usize>,
     pub(super) node_wide: NodeWide,
     pub(super) buffer_pool: BufferPool,

@@ -16,7 +16,7 @@ use super::saved_request::Work;
 use super::search_transaction::SearchTransaction;
 use super::submission::Kind;
 
-/// The search for the shard that has the index of one request.
+/// The state of one request's lookup of the shard that stores its search index.
 pub(super) struct IndexLookup {
     name: IndexName,
     /// False while the command has gone only to the remembered shard.

@@ -17,7 +17,7 @@ pub(super) struct SearchTransaction {
 }
 
 impl SearchTransaction {
-    /// Also returns the first command that names an index.
+    /// Locates the searches in `transaction`. Also returns the first command that names an index.
     pub(super) fn new(transaction: &Transaction) -> (Self, Call<'_>) {
         let calls = transaction.calls.iter().enumerate();
         let mut searches = calls.filter(|(_, call)| call.spec.routing == Routing::Index);

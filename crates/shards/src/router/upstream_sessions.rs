@@ -120,7 +120,8 @@ impl UpstreamSessions {
         self.all.get_mut(index).expect("it is there")
     }
 
-    /// Returns the groups that owe the client a response, except to its last request `ignored`.
+    /// Returns the groups from which the client awaits a response. The client's last request does
+    /// not count if its sequence number is `ignored`.
     pub(super) fn busy(&self, ignored: Option<u64>) -> GroupSet {
         let is_busy = |session: &&UpstreamSession| {
             session.sent.front().is_some_and(|(sequence, _)| Some(*sequence) != ignored)

@@ -53,10 +53,11 @@ struct Counts {
 pub(super) struct Rounds {
     open: Counts,
     gathered: Gathered,
-    /// Set once the open round has begun to wait.
+    /// The time at which the open round times out. `None` until the round begins to wait.
     deadline: Option<Mono>,
-    /// Set once all earlier rounds are answered. Their clients get as much time to write again as
-    /// the last round took, which limits the delay if clients write independently of responses.
+    /// The deadline for the clients of earlier rounds to write again, set once all those rounds are
+    /// answered. The clients get as much time as the last round took, which limits the delay if
+    /// clients write independently of responses.
     return_deadline: Option<Mono>,
     epoch: Epoch,
     /// The number of clients with unanswered writes, including the clients of the open round.
@@ -118,7 +119,8 @@ impl Rounds {
     }
 }
 
-/// One router's part in the rounds. Locks the shared state once per batch, not once per request.
+/// One router's handle to the node's write rounds. Locks the shared state once per batch, not once
+/// per request.
 #[derive(Default)]
 pub(super) struct WriteRounds {
     shared: Arc<Mutex<Rounds>>,
@@ -127,7 +129,8 @@ pub(super) struct WriteRounds {
     timer: Option<(Mono, Sleep)>,
 }
 
-/// What has happened at a router since the router last locked the shared state.
+/// The changes to the write round counts that a router has accumulated since it last locked the
+/// shared state.
 #[derive(Default)]
 struct Unreported {
     epoch: Epoch,

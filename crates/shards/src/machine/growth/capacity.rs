@@ -54,7 +54,8 @@ impl Capacity {
         let in_memory =
             overview.table.loads.values().filter(|load| load.max_memory_bytes < u64::MAX);
         let bytes = in_memory.map(|load| load.root_bytes).fold(data_size(&overview.root), u64::max);
-        // The root group reports no estimate. The request for the first split takes a sample.
+        // The root group reports no estimate of its non-evictable data, so start with 0. The
+        // request for the first split samples that size.
         let kept_bytes = overview.is_cache(&overview.root).then_some(0);
         let root = Shard { bytes, kept_bytes, voters, ..Shard::default() };
         Self { cluster, root, has_placement: overview.has_placement() }

@@ -16,7 +16,7 @@ use crate::machine::overview::ClusterOverview;
 use crate::machine::requests::{ShardRequest, codec};
 use crate::machine::{Machine, run_on};
 
-/// The node that checks a request.
+/// The context in which this node validates a request to add shards.
 pub(super) struct Checks<'a> {
     pub(super) env: &'a Env,
     pub(super) root: &'a Node,
@@ -123,7 +123,7 @@ impl Checks<'_> {
         Ok(why.map(|why| format!("{DESPITE_EVICTION}, {why}")))
     }
 
-    /// Returns the reason against the namespaces `next`, if they would divide a search index.
+    /// Returns an error message if changing to the namespaces `next` would divide a search index.
     async fn index_conflict(
         &self,
         overview: &ClusterOverview,
@@ -133,7 +133,8 @@ impl Checks<'_> {
         for owner in overview.layout.map.owners() {
             let own = owner.namespace;
             let is_divided = next.is_spread(own) || next.overlapping(current, own).len() > 1;
-            // An index in a spread namespace is within one hash slot.
+            // In a namespace that is already spread over several shards, each index lies within one
+            // hash slot, so no split can divide it.
             if is_divided && !current.is_spread(own) {
                 let request = ShardRequest::IndexConflict(next.clone());
                 let why = self.machine()?.request_first_piece(owner.shard, request).await?;
@@ -149,8 +150,9 @@ impl Checks<'_> {
         self.machine.ok_or_else(|| Error::not_applied(SWITCHING))
     }
 
-    /// Each shard raises its format after the root group, and admits older versions until then.
-    /// Routers qualify their requests as soon as a split is planned, so no shard may lag behind.
+    /// Checks that every shard uses a cluster format that supports namespaces. A shard upgrades its
+    /// format after the root group, and admits older versions until then. Routers send
+    /// namespace-aware requests as soon as a split is planned, so no shard may lag behind.
     async fn check_shard_formats(&self, overview: &ClusterOverview) -> Result<(), Error> {
         for shard in overview.shards() {
             match self.machine()?.ask_shard(shard, AdminRequest::ClusterStatus).await? {

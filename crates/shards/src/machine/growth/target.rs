@@ -62,7 +62,7 @@ pub(super) fn is_for_default(layout: &Layout) -> bool {
     layout.wanted_prefixes.is_empty() && layout.split.as_ref().is_none_or(divides_default)
 }
 
-/// Returns the refusal of a request that conflicts with the operation in progress.
+/// Returns the error message for a request that conflicts with the operation in progress.
 pub(super) fn conflict(layout: &Layout) -> String {
     let operation = if layout.wanted_prefixes.is_empty() {
         format!("a split is already creating shard {}", layout.map.count() + 1)
