@@ -260,7 +260,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn history_gives_way_to_its_size_to_the_memory_limit_and_to_the_disk() {
+    fn history_is_limited_by_its_size_setting_the_memory_limit_and_disk_space() {
         let sizes = Sizes {
             setting: None,
             history: 800,

@@ -399,7 +399,7 @@ mod tests {
     }
 
     #[test]
-    fn every_change_of_members_is_told() {
+    fn every_membership_change_emits_an_event() {
         let two = state(&[(1, member("a")), (2, member("b"))], &[1, 2]);
         let learner = state(&[(1, member("a")), (2, member("b")), (3, member("c"))], &[1, 2]);
         let three = state(&[(1, member("a")), (2, member("b")), (3, member("c"))], &[1, 2, 3]);
@@ -425,7 +425,7 @@ mod tests {
     }
 
     #[test]
-    fn a_reader_from_now_on_is_answered_at_once_and_misses_nothing_that_follows() {
+    fn a_new_reader_gets_its_position_immediately_and_misses_no_later_event() {
         let mut events = Events { run: 7, ..Events::default() };
         (1..=3).for_each(|number| events.push(event(number)));
         let (reply_to, mut answer) = oneshot::channel();
@@ -457,7 +457,7 @@ mod tests {
     }
 
     #[test]
-    fn a_reader_gets_what_it_has_not_seen_and_all_of_another_life() {
+    fn a_reader_gets_unseen_events_and_all_events_after_a_node_restart() {
         let mut events = Events { run: 7, ..Events::default() };
         (1..=3).for_each(|number| events.push(event(number)));
         let numbers = |run, number| {
@@ -479,7 +479,7 @@ mod tests {
     }
 
     #[test]
-    fn flushes_push_out_only_other_flushes() {
+    fn flush_events_evict_only_other_flush_events() {
         let mut events = Events::default();
         events.push(event(1));
         (2..3000).for_each(|it| events.push(Event { kind: EventKind::Flushed, ..event(it) }));

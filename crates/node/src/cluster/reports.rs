@@ -234,7 +234,7 @@ mod tests {
     }
 
     #[test]
-    fn the_table_has_the_word_of_the_newest_leader_until_that_is_silent() {
+    fn the_table_keeps_the_report_of_the_newest_leader_until_it_is_stale() {
         let mut reports = Reports::default();
         for (second, id, term, role, expected) in [
             (0, "a", 1, Role::Follower, "a"),

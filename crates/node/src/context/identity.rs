@@ -416,7 +416,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_bytes_of_an_identity_are_fixed_and_come_back() {
+    fn an_identity_has_a_fixed_encoding_and_round_trips() {
         let identity = Identity {
             cluster: ClusterId(5),
             node: NodeId(2),

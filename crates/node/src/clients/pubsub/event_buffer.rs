@@ -211,7 +211,7 @@ mod tests {
     }
 
     #[test]
-    fn a_reader_goes_on_at_another_member_within_an_entry() {
+    fn a_reader_resumes_at_another_member_in_the_middle_of_an_entry() {
         let mut members = [EventBuffer::default(), EventBuffer::default()];
         members[1].skip_to(Index(1));
         add(&mut members[0], 1, 1, b"old");
@@ -233,7 +233,7 @@ mod tests {
     }
 
     #[test]
-    fn a_member_that_has_caught_up_after_the_subscription_is_no_exact_source() {
+    fn a_member_that_caught_up_after_the_subscription_cannot_guarantee_an_exact_start() {
         let mut buffer = EventBuffer::default();
         (1..=3).for_each(|index| add(&mut buffer, index, 1, b"k"));
         buffer.on_tick(at(3), true);

@@ -55,7 +55,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn dropped_messages_are_counted_and_told_of_now_and_then() {
+    fn dropped_messages_are_counted_and_logged_with_a_rate_limit() {
         let mut losses = Losses::default();
         let start = Mono::default();
         assert!(losses.take(start).is_empty());

@@ -160,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn a_table_has_what_a_map_has_and_its_copies_stay_as_they_were() {
+    fn a_table_behaves_like_a_map_and_its_clones_are_unaffected_by_changes() {
         let kinds = [TopicKind::Channel, TopicKind::Pattern, TopicKind::ShardChannel];
         let mut table = Table::default();
         let mut map = BTreeMap::new();

@@ -110,7 +110,7 @@ fn received(subscriber: &mut Box<dyn Subscriber>) -> Vec<String> {
 }
 
 #[test]
-fn a_message_reaches_those_who_named_its_channel_and_each_pattern_that_fits() {
+fn a_message_reaches_the_subscribers_of_its_channel_and_of_matching_patterns() {
     let hub = Hub::default();
     let mut one = hub.new_subscriber();
     let mut two = hub.new_subscriber();
@@ -132,7 +132,7 @@ fn a_message_reaches_those_who_named_its_channel_and_each_pattern_that_fits() {
 }
 
 #[test]
-fn who_unsubscribes_hears_nothing_more_of_that_topic() {
+fn an_unsubscribed_client_receives_no_more_messages_for_the_topic() {
     let hub = Hub::default();
     let mut one = hub.new_subscriber();
     one.subscribe(&[channel("a"), channel("b"), topic(TopicKind::Pattern, "*")]).unwrap();
@@ -165,7 +165,7 @@ fn a_slow_subscriber_is_cut_off_and_the_others_miss_nothing() {
 }
 
 #[test]
-fn a_single_message_of_any_size_is_taken() {
+fn an_empty_queue_accepts_a_message_of_any_size() {
     let hub = Hub::default();
     let mut one = hub.new_subscriber();
     one.subscribe(&[channel("a")]).unwrap();
@@ -174,7 +174,7 @@ fn a_single_message_of_any_size_is_taken() {
 }
 
 #[test]
-fn when_all_leave_too_much_the_slowest_is_cut_off() {
+fn the_slowest_subscriber_is_disconnected_at_the_node_limit() {
     let hub = Hub::default();
     let mut all: Vec<_> = (0..4).map(|_| hub.new_subscriber()).collect();
     for (at, one) in all.iter_mut().enumerate() {
@@ -195,7 +195,7 @@ fn when_all_leave_too_much_the_slowest_is_cut_off() {
 /// Messages that are dequeued but not yet read by the client still use memory in the connection's
 /// output buffer.
 #[test]
-fn who_has_taken_the_most_without_reading_it_is_the_slowest() {
+fn dequeued_but_unread_messages_count_when_finding_the_slowest_subscriber() {
     let hub = Hub::default();
     let mut stalled = hub.new_subscriber();
     let mut quick = hub.new_subscriber();
@@ -215,7 +215,7 @@ fn who_has_taken_the_most_without_reading_it_is_the_slowest() {
 }
 
 #[test]
-fn news_for_which_a_link_had_no_space_are_told_again() {
+fn subscriber_counts_are_resent_after_a_link_was_full() {
     let hub = Hub::default();
     let wakes = Arc::new(WakeCounter::default());
     let waker = Waker::from(Arc::clone(&wakes));
@@ -256,7 +256,7 @@ fn news_for_which_a_link_had_no_space_are_told_again() {
 }
 
 #[test]
-fn subscribers_of_other_members_count_while_those_can_be_reached() {
+fn subscribers_of_other_members_count_only_while_those_members_are_reachable() {
     let hub = Hub::default();
     let other = NodeId(2);
     let counts = |hub: &Hub| {
@@ -278,7 +278,7 @@ fn subscribers_of_other_members_count_while_those_can_be_reached() {
 }
 
 #[test]
-fn changes_are_told_once_and_newcomers_hear_of_everything() {
+fn subscription_changes_are_sent_once_and_new_members_get_a_full_sync() {
     let hub = Hub::default();
     let wakes = Arc::new(WakeCounter::default());
     let waker = Waker::from(Arc::clone(&wakes));
@@ -298,7 +298,7 @@ fn changes_are_told_once_and_newcomers_hear_of_everything() {
 }
 
 #[test]
-fn subscriptions_have_a_limit_and_come_all_or_none() {
+fn subscriptions_are_limited_and_added_atomically() {
     let hub = Hub::default();
     let mut one = hub.new_subscriber();
     let names = |from: usize| -> Vec<_> {
@@ -314,7 +314,7 @@ fn subscriptions_have_a_limit_and_come_all_or_none() {
 }
 
 #[test]
-fn what_arrives_is_handed_out_turn_by_turn() {
+fn remote_messages_are_delivered_over_several_iterations() {
     let hub = Hub::default();
     let mut all: Vec<_> = (0..1000).map(|_| hub.new_subscriber()).collect();
     all.iter_mut().for_each(|one| one.subscribe(&[channel("a")]).unwrap());
@@ -330,7 +330,7 @@ fn what_arrives_is_handed_out_turn_by_turn() {
 }
 
 #[test]
-fn many_subscriptions_of_a_closed_connection_are_removed_in_several_turns() {
+fn many_subscriptions_of_a_closed_connection_are_removed_incrementally() {
     let hub = Hub::default();
     let mut many = hub.new_subscriber();
     let mut one = hub.new_subscriber();
@@ -344,7 +344,7 @@ fn many_subscriptions_of_a_closed_connection_are_removed_in_several_turns() {
 }
 
 #[test]
-fn a_message_is_compared_only_with_the_patterns_that_begin_as_its_channel() {
+fn a_channel_is_matched_only_against_patterns_with_a_matching_literal_prefix() {
     let hub = Hub::default();
     let mut one = hub.new_subscriber();
     let all = patterns((0..20_000).map(|team| format!("chat#/team{team}#*")));
@@ -362,7 +362,7 @@ fn a_message_is_compared_only_with_the_patterns_that_begin_as_its_channel() {
 }
 
 #[test]
-fn the_index_finds_what_trying_every_pattern_finds() {
+fn the_pattern_index_agrees_with_a_linear_scan() {
     let words = |letters: &[&str], length: u32| {
         let word = |number: usize, length| -> String {
             (0..length).map(|at| letters[number / letters.len().pow(at) % letters.len()]).collect()
@@ -385,7 +385,7 @@ fn the_index_finds_what_trying_every_pattern_finds() {
 }
 
 #[test]
-fn a_long_search_leaves_the_loop_and_later_messages_wait_behind_it() {
+fn a_long_search_runs_on_a_worker_and_later_messages_wait_behind_it() {
     let suffixes = patterns((0..5000).map(|team| format!("*:{team}")));
     let backtracking = patterns([format!("*{}:7", "a?".repeat(500))]);
     for (all, name) in [(suffixes, "a:7".to_owned()), (backtracking, "a".repeat(9000) + ":7")] {
@@ -410,7 +410,7 @@ fn a_long_search_leaves_the_loop_and_later_messages_wait_behind_it() {
 }
 
 #[test]
-fn many_publishers_share_the_work_of_a_turn_and_keep_their_order() {
+fn many_publishers_share_the_iteration_budget_and_keep_their_order() {
     let hub = Hub::default();
     let mut one = hub.new_subscriber();
     one.subscribe(&patterns((0..500).map(|team| format!("*:{team}")))).unwrap();
@@ -425,7 +425,7 @@ fn many_publishers_share_the_work_of_a_turn_and_keep_their_order() {
 }
 
 #[test]
-fn one_message_for_very_many_takes_several_turns_and_reaches_each_once() {
+fn a_large_fan_out_spans_several_iterations_and_reaches_each_subscriber_once() {
     let hub = Hub::default();
     let mut all: Vec<_> = (0..5000).map(|_| hub.new_subscriber()).collect();
     let topics = [channel("a"), topic(TopicKind::Pattern, "a*")];
@@ -447,7 +447,7 @@ fn a_message_for_which_the_queue_has_no_space_is_refused() {
 }
 
 #[test]
-fn long_inquiries_are_answered_on_the_lane_and_short_ones_at_once() {
+fn long_pubsub_queries_run_on_a_worker_and_short_queries_run_inline() {
     let hub = Hub::default();
     let mut one = hub.new_subscriber();
     let names: Vec<_> = (0..5000).map(|team| format!("team:{team}")).collect();
@@ -475,7 +475,7 @@ fn long_inquiries_are_answered_on_the_lane_and_short_ones_at_once() {
 }
 
 #[test]
-fn members_exchange_many_topics_in_pieces_while_these_change() {
+fn members_exchange_many_topics_in_batches_while_subscriptions_change() {
     let hub = Hub::default();
     let other = Hub::default();
     let mut one = hub.new_subscriber();

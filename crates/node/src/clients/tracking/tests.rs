@@ -31,7 +31,7 @@ fn written(keys: &[(&str, Option<ClientId>)]) -> KeyChanges {
 }
 
 #[test]
-fn a_reader_is_told_once_and_an_author_stays_a_reader() {
+fn a_reader_is_invalidated_once_and_a_noloop_writer_stays_tracked() {
     let mut tracking = Tracking::default();
     let [(one, one_queue), (other, other_queue)] = [(); 2].map(|()| register(&mut tracking));
     tracking.read(one, &[b"a", b"b"]);
@@ -44,7 +44,7 @@ fn a_reader_is_told_once_and_an_author_stays_a_reader() {
 }
 
 #[test]
-fn a_broadcast_leaves_out_only_what_nobody_else_has_written() {
+fn a_noloop_broadcast_omits_only_keys_that_no_other_client_has_written() {
     let mut tracking = Tracking::default();
     let [(one, one_queue), (other, other_queue)] = [(); 2].map(|()| register(&mut tracking));
     tracking.add_prefixes(one, &["a".into(), "bb".into()]).unwrap();
@@ -70,7 +70,7 @@ fn a_gap_a_snapshot_and_too_much_work_invalidate_everything() {
 }
 
 #[test]
-fn the_entries_of_a_turn_share_its_steps() {
+fn the_entries_of_one_iteration_share_its_work_budget() {
     let mut tracking = Tracking::default();
     let (id, queue) = register(&mut tracking);
     let half = written(&vec![("k", None); STEPS_MAX / 2]);
@@ -85,7 +85,7 @@ fn the_entries_of_a_turn_share_its_steps() {
 }
 
 #[test]
-fn a_full_table_tells_the_readers_of_what_it_evicts() {
+fn a_full_table_sends_invalidations_for_evicted_keys() {
     let mut tracking = Tracking::default();
     let (id, queue) = register(&mut tracking);
     tracking.limit_keys(2);
@@ -103,7 +103,7 @@ fn a_full_table_tells_the_readers_of_what_it_evicts() {
 }
 
 #[test]
-fn connections_that_have_gone_do_not_pile_up_at_a_key_that_never_changes() {
+fn closed_connections_do_not_accumulate_as_readers_of_an_unchanged_key() {
     let mut tracking = Tracking::default();
     register(&mut tracking);
     for _ in 0..1000 {

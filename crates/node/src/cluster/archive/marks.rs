@@ -115,7 +115,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn after_a_day_without_a_destination_the_marks_are_still_close_enough_for_a_file() {
+    fn marks_stay_close_enough_to_limit_file_size_after_a_day_without_uploads() {
         let mut marks = Marks::default();
         let bytes_each_second = 100_000;
         for second in 1..=86_400 {

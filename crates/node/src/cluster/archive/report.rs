@@ -112,7 +112,7 @@ mod tests {
     }
 
     #[test]
-    fn a_report_has_its_documented_bytes() {
+    fn a_report_has_the_documented_encoding() {
         let progress = progress(9, 5, 6);
         let failure = Some("x".to_owned());
         let report =
@@ -123,7 +123,7 @@ mod tests {
     }
 
     #[test]
-    fn a_late_report_takes_nothing_back() {
+    fn a_late_report_does_not_move_progress_backwards() {
         let mut state = Progress::default();
         for update in
             [progress(20, 5, 2), Progress::default(), progress(9, 7, 3), progress(20, 5, 0)]

@@ -121,7 +121,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_flood_is_thinned_out_and_does_not_hide_its_largest_flush() {
+    fn a_flood_of_flushes_is_rate_limited_and_the_largest_is_still_reported() {
         let mut flushes = Flushes::default();
         let mut reported = Vec::new();
         let start = Mono(Duration::from_secs(5));

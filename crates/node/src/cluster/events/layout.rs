@@ -127,7 +127,7 @@ mod tests {
     }
 
     #[test]
-    fn each_beginning_and_each_end_is_told_once() {
+    fn the_start_and_end_of_each_split_or_move_emit_one_event_each() {
         let parent = ShardId::ROOT;
         let child = ShardId(1);
         let machines = vec!["a".to_owned()];

@@ -192,7 +192,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_cause_is_one_event_however_many_shards_it_strikes() {
+    fn shard_events_with_the_same_cause_are_merged_into_one() {
         let flush = |command, databases| Payload::Flush {
             flush: Flush { command, databases },
             is_rate_limited: false,

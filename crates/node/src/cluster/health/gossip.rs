@@ -507,14 +507,14 @@ mod tests {
     }
 
     #[test]
-    fn a_node_far_from_the_majority_may_not_lead_and_one_far_node_does_not_matter() {
+    fn a_node_with_a_skewed_clock_may_not_lead_and_one_skewed_peer_is_harmless() {
         assert_eq!(classify_clock(3, &[(2, HOUR), (3, HOUR)], RECENT), ClockStatus::Skewed);
         assert_eq!(classify_clock(3, &[(2, 10), (3, HOUR)], RECENT), ClockStatus::InSync);
         assert_eq!(classify_clock(3, &[(2, -HOUR), (3, HOUR)], RECENT), ClockStatus::Skewed);
     }
 
     #[test]
-    fn clocks_that_disagree_need_one_more_to_tell_who_is_right() {
+    fn two_disagreeing_clocks_need_a_third_to_decide() {
         assert_eq!(classify_clock(3, &[(2, HOUR)], RECENT), ClockStatus::Disputed);
         assert_eq!(
             classify_clock(2, &[(2, HOUR)], RECENT),

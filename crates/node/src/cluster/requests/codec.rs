@@ -267,7 +267,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_status_comes_back_as_it_was_sent() {
+    fn a_status_round_trips() {
         let member = MemberStatus {
             node: 2,
             id: "n2".to_owned(),
@@ -297,7 +297,7 @@ mod tests {
     }
 
     #[test]
-    fn requests_and_failures_come_back_as_they_were_sent() {
+    fn requests_and_failures_round_trip() {
         for request in [
             AdminRequest::Leave { member: "n3".to_owned(), caution: Caution::Force },
             AdminRequest::Promote { member: "n3".to_owned() },

@@ -222,7 +222,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_of_the_archive_has_its_documented_bytes() {
+    fn an_archive_file_has_the_documented_encoding() {
         let file = written(&entries(&[0, 2]), 6);
         assert_eq!(file[20..28], [2, 7, 1, 6, 2, 9, 4, 0]);
         let mut input = file.as_slice();
@@ -233,7 +233,7 @@ mod tests {
     }
 
     #[test]
-    fn entries_come_back_wherever_a_block_ends_in_them() {
+    fn entries_round_trip_across_any_block_boundary() {
         for short in 0..=2 * HEAD_BYTES + DIGEST_BYTES {
             let entries = entries(&[BLOCK_BYTES - short, 0]);
             assert!(read(&written(&entries, 6)).unwrap() == (entries, 0xd1), "{short}");
@@ -243,7 +243,7 @@ mod tests {
     }
 
     #[test]
-    fn every_flipped_bit_every_cut_and_a_wrong_number_of_entries_is_noticed() {
+    fn bit_flips_truncation_and_a_wrong_entry_count_are_detected() {
         let entries = entries(&[3, 0, 20]);
         let file = written(&entries, 7);
         for bit in 0..file.len() * 8 {

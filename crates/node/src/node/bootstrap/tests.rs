@@ -32,7 +32,7 @@ fn waits_for(own: &NodeInfo, others: &[NodeInfo]) -> String {
 }
 
 #[test]
-fn a_node_waits_for_as_many_as_it_expects() {
+fn a_node_waits_for_the_expected_number_of_nodes() {
     assert_eq!(waits_for(&info(1), &[info(3)]), "2 of 3 nodes found: n1, n3");
     assert!(waits_for(&info(1), &[info(2), info(3), info(4)]).contains("4 nodes found"));
     let waiting = NodeInfo { expect: 0, ..info(2) };
@@ -40,7 +40,7 @@ fn a_node_waits_for_as_many_as_it_expects() {
 }
 
 #[test]
-fn what_does_not_fit_together_is_named() {
+fn conflicting_settings_names_and_pledges_are_reported() {
     let five = NodeInfo { expect: 5, ..info(2) };
     assert!(
         waits_for(&info(1), &[five, info(3)])
@@ -57,13 +57,13 @@ fn what_does_not_fit_together_is_named() {
 }
 
 #[test]
-fn where_there_is_a_cluster_a_node_joins_it() {
+fn a_node_joins_an_existing_cluster() {
     let member = NodeInfo { cluster: ClusterId(5), node: NodeId(1), ..info(2) };
     assert_eq!(decide(&info(1), &seen(&[info(3), member]), 3), Step::Join("n2:1".to_owned()));
 }
 
 #[test]
-fn all_who_see_the_same_nodes_make_the_same_plan() {
+fn nodes_that_see_the_same_nodes_compute_the_same_plan() {
     let plan = |infos: [u64; 3]| Plan::of(&infos.map(info).iter().collect::<Vec<_>>(), 1);
     assert_eq!(plan([1, 2, 3]), plan([3, 1, 2]));
     let moved = NodeInfo { peer_addr: "x:9".to_owned(), ..info(2) };
@@ -74,7 +74,7 @@ fn all_who_see_the_same_nodes_make_the_same_plan() {
 }
 
 #[test]
-fn initial_members_of_several_versions_begin_with_the_newest_format_that_all_of_them_know() {
+fn initial_members_of_mixed_versions_start_with_the_newest_common_format() {
     let knows =
         |number, highest| NodeInfo { formats: Formats { lowest: 1, highest }, ..info(number) };
     let pledge = |own: &NodeInfo, others: &[NodeInfo]| match decide(own, &seen(others), 3) {
@@ -192,7 +192,7 @@ fn in_every_order_of_events_one_cluster_at_most_is_bootstrapped() {
 }
 
 #[test]
-fn while_no_disk_is_lost_all_can_still_start_wherever_they_are() {
+fn without_disk_loss_all_nodes_can_start_from_every_reachable_state() {
     for world in explore(0) {
         let mut world = world;
         // Let each node probe all other nodes and decide, for enough rounds to converge.

@@ -183,7 +183,7 @@ fn watchers_that_are_not_polled_cost_nothing_and_miss_nothing() {
 }
 
 #[test]
-fn a_watcher_far_behind_does_not_hold_up_one_that_is_nearly_there() {
+fn a_watcher_far_behind_does_not_delay_one_that_has_nearly_caught_up() {
     let mut fixture = Fixture::new();
     (0..2000).for_each(|_| fixture.put("a"));
     let far = fixture.open();
@@ -215,7 +215,7 @@ fn a_watcher_starts_at_the_compacted_revision_but_not_below_it() {
 }
 
 #[test]
-fn progress_waits_for_every_watcher_and_is_never_below_a_start() {
+fn progress_waits_for_every_watcher_and_is_never_below_a_start_revision() {
     let mut fixture = Fixture::new();
     let stream = fixture.open();
     let quiet = fixture.create(stream, &WatchRequest { progress_notify: true, ..prefix("q") });
@@ -245,7 +245,7 @@ fn progress_waits_for_every_watcher_and_is_never_below_a_start() {
 }
 
 #[test]
-fn a_quiet_watcher_that_has_not_asked_hears_of_progress_before_its_revision_is_compacted() {
+fn an_idle_watcher_gets_unrequested_progress_before_its_revision_is_compacted() {
     let mut fixture = Fixture::new();
     let stream = fixture.open();
     let id = fixture.create(stream, &prefix("q"));
@@ -299,7 +299,7 @@ fn a_revision_that_can_not_be_read_ends_only_the_watchers_that_it_concerns() {
 }
 
 #[test]
-fn wrong_and_surplus_watchers_are_refused() {
+fn invalid_watchers_and_watchers_above_the_limit_are_rejected() {
     let mut fixture = Fixture::new();
     let stream = fixture.open();
     let mut create = |id, key: &[u8], end: &[u8]| {

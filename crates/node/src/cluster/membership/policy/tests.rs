@@ -68,7 +68,7 @@ fn apply_step(situation: &mut Situation<'_>, step: Step) {
 }
 
 #[test]
-fn with_a_placement_voters_beyond_the_policy_become_spares_and_the_zones_stay_spread() {
+fn with_a_placement_excess_voters_become_spares_and_zones_stay_balanced() {
     let policy = MemberPolicy::default();
     let mut now = healthy_cluster(&policy, &["a", "a", "b", "b", "c", "c"], &[]);
     assert_eq!(reason(&now), "");
@@ -80,7 +80,7 @@ fn with_a_placement_voters_beyond_the_policy_become_spares_and_the_zones_stay_sp
 }
 
 #[test]
-fn a_silent_voter_is_replaced_in_time_by_a_steady_spare_of_its_zone() {
+fn an_unreachable_voter_is_replaced_in_time_by_a_stable_spare_in_its_zone() {
     let policy = policy(&[]);
     let mut now = healthy_cluster(&policy, &["a", "b", "c"], &["a", "c"]);
     make_unreachable(&mut now.members[2], Duration::from_secs(299));
@@ -104,7 +104,7 @@ fn a_stalled_leader_transfers_its_leadership_and_is_then_replaced() {
 }
 
 #[test]
-fn swaps_that_only_improve_the_spread_wait_for_ten_quiet_minutes() {
+fn swaps_that_only_balance_zones_wait_for_ten_stable_minutes() {
     let policy = policy(&[]);
     let mut now = healthy_cluster(&policy, &["a", "a", "b"], &["c"]);
     assert_eq!(reason(&now), "n4 takes the vote of n2, because a has more voters than c");
@@ -117,7 +117,7 @@ fn swaps_that_only_improve_the_spread_wait_for_ten_quiet_minutes() {
 }
 
 #[test]
-fn a_change_of_the_zones_moves_all_votes_and_the_lead() {
+fn changing_the_zones_moves_all_voters_and_the_leadership() {
     let policy = policy(&[("vote-in", "us")]);
     let mut now = healthy_cluster(&policy, &["eu"; 3], &["us"; 3]);
     let mut reasons = Vec::new();
@@ -136,7 +136,7 @@ fn a_change_of_the_zones_moves_all_votes_and_the_lead() {
 }
 
 #[test]
-fn the_zone_of_the_leader_gets_a_voter_and_then_the_lead() {
+fn the_preferred_leader_zone_gets_a_voter_and_then_the_leadership() {
     let policy = policy(&[("lead-in", "d")]);
     let mut now = healthy_cluster(&policy, &["a", "b", "c"], &["d"]);
     assert_eq!(reason(&now), "n4 takes the vote of n2, because the leader is to be in d");
@@ -145,7 +145,7 @@ fn the_zone_of_the_leader_gets_a_voter_and_then_the_lead() {
 }
 
 #[test]
-fn a_lost_voter_without_a_spare_does_not_keep_the_lead_out_of_its_zone() {
+fn a_lost_voter_without_a_spare_does_not_block_a_transfer_to_the_leader_zone() {
     let policy = policy(&[("lead-in", "a")]);
     let mut now = healthy_cluster(&policy, &["b", "a", "a"], &[]);
     make_unreachable(&mut now.members[1], Duration::from_secs(299));
@@ -224,7 +224,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(4000))]
 
     #[test]
-    fn every_step_is_safe_and_the_steps_come_to_an_end_that_meets_the_policy(
+    fn every_step_is_safe_and_the_steps_converge_to_the_policy(
         wanted in prop::sample::select(vec!["3", "3", "5", "7"]),
         zones in prop::sample::select(vec![("", ""), ("", "a"), ("a,b", ""), ("a,b,c", "c")]),
         forget_after in prop::sample::select(vec!["never", "1d"]),

@@ -38,7 +38,7 @@ fn unpacked(file: &[u8]) -> Result<Vec<u8>, BackupError> {
 }
 
 #[test]
-fn the_bytes_of_a_backup_are_fixed() {
+fn a_backup_has_a_fixed_encoding() {
     let file = packed(&[b"stream"]);
     assert_eq!(&file[..12], b"QUORBKUP\x02\0\0\0");
     assert_eq!(file[12..16], [9, 0, 0, 0]);
@@ -52,14 +52,14 @@ fn the_bytes_of_a_backup_are_fixed() {
 }
 
 #[test]
-fn what_was_packed_comes_back() {
+fn packed_data_round_trips() {
     let large = vec![7; BLOCK_BYTES];
     assert_eq!(unpacked(&packed(&[])).unwrap(), b"");
     assert_eq!(unpacked(&packed(&[b"a", &large, b"b"])).unwrap().len(), BLOCK_BYTES + 2);
 }
 
 #[test]
-fn every_flipped_bit_and_every_cut_is_noticed() {
+fn every_bit_flip_and_truncation_is_detected() {
     let file = packed(&[b"one block", b"another block"]);
     for bit in 0..file.len() * 8 {
         let mut damaged = file.clone();
@@ -73,7 +73,7 @@ fn every_flipped_bit_and_every_cut_is_noticed() {
 }
 
 #[test]
-fn the_end_that_etcds_clients_demand_is_accepted_only_in_its_exact_length() {
+fn the_etcd_suffix_is_accepted_only_with_its_exact_length() {
     let mut file = packed(&[b"stream"]);
     let own = file.len();
     file.resize(512, 0);
@@ -85,7 +85,7 @@ fn the_end_that_etcds_clients_demand_is_accepted_only_in_its_exact_length() {
 }
 
 #[test]
-fn a_backup_of_the_first_format_is_read_and_does_not_say_when_it_was_made() {
+fn a_backup_in_the_first_format_is_readable_and_has_no_creation_time() {
     let file = packed(&[b"stream"]);
     let mut old = file[..8].to_vec();
     old.extend_from_slice(&[1, 0, 0, 0, 8, 0, 0, 0]);
@@ -100,7 +100,7 @@ fn a_backup_of_the_first_format_is_read_and_does_not_say_when_it_was_made() {
 }
 
 #[test]
-fn blocks_in_another_order_are_noticed() {
+fn reordered_blocks_are_detected() {
     let file = packed(&[b"first", b"other"]);
     let start = 29;
     let len = (file.len() - start - 32) / 2;
@@ -111,7 +111,7 @@ fn blocks_in_another_order_are_noticed() {
 }
 
 #[test]
-fn other_versions_and_kinds_are_named() {
+fn errors_identify_unsupported_formats_and_kinds() {
     let mut newer = packed(&[]);
     newer[8] = 3;
     assert!(unpacked(&newer).unwrap_err().to_string().contains("format 3"));
@@ -155,7 +155,7 @@ fn parts(file: &[u8]) -> Result<Vec<u8>, BackupError> {
 }
 
 #[test]
-fn a_backup_with_shards_has_its_documented_bytes_and_every_flipped_bit_and_cut_is_noticed() {
+fn a_sharded_backup_has_the_documented_encoding_and_corruption_is_detected() {
     let start = &with_shards()[0];
     let file = with_shards().concat();
     assert_eq!(start[20..39], [3, 5, 1, 0xac, 2, 2, 9, 0, 10, 6, 2, 0xac, 2, 9, 7, 0xac, 2, 9, 7]);
@@ -169,7 +169,7 @@ fn a_backup_with_shards_has_its_documented_bytes_and_every_flipped_bit_and_cut_i
 }
 
 #[test]
-fn a_part_that_is_missing_swapped_or_foreign_is_named() {
+fn errors_identify_a_missing_swapped_or_foreign_part() {
     let [start, root, first, second] = with_shards();
     let foreign = packed(&[b"x"]);
     for (rest, words) in [
@@ -207,7 +207,7 @@ fn a_header_with_namespaces_has_its_own_kind_and_preserves_the_map() {
 }
 
 #[test]
-fn a_header_with_a_census_has_its_documented_bytes() {
+fn a_header_with_a_census_has_the_documented_encoding() {
     let database = |physical| quorate_keyspace::snapshot::DatabaseCensus { physical, keys: 7 };
     let census = vec![Vec::from_iter((0..16).map(database))];
     let shards = vec![Part { state: Point { index: 300, at_ms: 9 }, keys: 7 }];
