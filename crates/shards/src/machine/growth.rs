@@ -479,7 +479,7 @@ mod tests {
     use crate::machine::votes::tests::overview;
 
     #[test]
-    fn while_the_largest_shard_moves_another_is_split_if_that_changes_only_the_order() {
+    fn while_the_largest_shard_moves_another_is_split_if_it_must_be_split_anyway() {
         let parent = |wanted_shards, moving: &[u16]| {
             let begun = |it: &u16| Move { shard: ShardId(*it), begun_in: 1, ..Move::default() };
             let map = ShardMap::even(4).into();
@@ -495,7 +495,7 @@ mod tests {
     }
 
     #[test]
-    fn a_machine_that_has_not_reported_is_not_taken_for_silent() {
+    fn a_node_that_has_not_reported_is_not_described_as_unreachable() {
         let why = |root| {
             Capacity::of(&overview(root, "")).machines_for_child(ShardId::FIRST).unwrap_err()
         };

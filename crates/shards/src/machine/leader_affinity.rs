@@ -215,7 +215,7 @@ mod tests {
     }
 
     #[test]
-    fn a_replica_that_has_seen_a_transfer_waits_ten_minutes_with_the_next() {
+    fn a_replica_that_has_seen_a_transfer_waits_ten_minutes_before_the_next() {
         let affinity = &mut Affinity::default();
         assert_eq!(run(affinity, 1, [0, 100], 10), (Some(2), true));
         assert_eq!(run(affinity, 2, [100, 0], 600), (Some(1), false));

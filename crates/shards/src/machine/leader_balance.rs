@@ -101,7 +101,7 @@ mod tests {
     }
 
     #[test]
-    fn from_any_start_the_leads_end_up_even() {
+    fn leadership_becomes_balanced_from_any_initial_distribution() {
         for start in 0..3_usize.pow(7) {
             let voters = (0..7).map(|at| ["abc", "bca", "cab"][start / 3_usize.pow(at) % 3]);
             let (mut leads, _) = spread(&Vec::from_iter(voters), "");
@@ -123,18 +123,18 @@ mod tests {
     }
 
     #[test]
-    fn no_more_leads_move_than_must() {
+    fn balancing_makes_no_unnecessary_leadership_transfers() {
         assert_eq!(spread(&["abc"; 6], ""), ([2, 2, 2, 0], 4));
         assert_eq!(spread(&["ab"; 6], ""), ([3, 3, 0, 0], 3));
     }
 
     #[test]
-    fn a_lead_reaches_a_machine_that_shares_no_shard_with_the_one_that_has_too_many() {
+    fn a_chain_of_transfers_reaches_a_node_that_shares_no_shard_with_the_busiest() {
         assert_eq!(spread(&["ab", "ab", "bc", "cd"], ""), ([1; 4], 3));
     }
 
     #[test]
-    fn leads_go_to_the_zone_of_the_policy_as_far_as_it_has_voters() {
+    fn leadership_moves_to_the_preferred_zone_where_that_zone_has_voters() {
         assert_eq!(spread(&["abc"; 6], "bc").0, [0, 3, 3, 0]);
         assert_eq!(spread(&["ab", "ab", "ab", "ab", "ac", "ac"], "c").0, [2, 2, 2, 0]);
     }

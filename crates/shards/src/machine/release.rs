@@ -102,7 +102,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_machine_is_needed_until_it_is_known_to_have_nothing_that_a_shard_needs() {
+    fn a_node_is_needed_until_it_is_certain_that_no_shard_depends_on_it() {
         for (placed, shard, expected) in [
             ("", Some("A b"), false),
             ("", Some("A b+"), true),

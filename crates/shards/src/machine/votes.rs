@@ -211,7 +211,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn a_shard_gives_and_takes_the_votes_that_the_root_does() {
+    fn a_shard_mirrors_the_promotions_and_demotions_of_the_root_group() {
         assert_eq!(step("A B C d", "A B C d"), "");
         assert_eq!(step("A B C d+", "A B C d"), "", "a spare, or a machine that is catching up");
         assert_eq!(step("A B C D", "A B C d"), "Promote d");
@@ -241,7 +241,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn with_a_placement_only_that_counts_and_a_member_that_answers_leaves_by_itself() {
+    fn a_placement_overrides_the_root_voters_and_a_healthy_learner_removes_itself() {
         let step = |shard| placed_step("A B C d+", "b c d", shard);
         assert_eq!(step("A B C"), "");
         assert_eq!(step("A B C d"), "Swap a d");

@@ -74,7 +74,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cause_is_named_once_with_the_groups_that_have_it() {
+    fn a_merged_alarm_lists_each_cause_once_with_the_affected_groups() {
         let [led, followed] = [AlarmScope::Cluster, AlarmScope::ThisNode].map(|it| full("n1", it));
         let other = full("n2", AlarmScope::OtherNodes);
         let of = |raised: &[(u16, &Alarm)]| {

@@ -84,7 +84,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_command_goes_on_with_the_time_that_is_left_and_after_the_same_ids() {
+    fn a_command_resumes_with_its_remaining_timeout_and_the_same_stream_ids() {
         for (line, ids, repeated) in [
             ("BLPOP 5 b 5", None, "BLPOP 5 b 3.500"),
             ("BLMOVE a b LEFT RIGHT 1", None, "BLMOVE a b LEFT RIGHT 0.001"),

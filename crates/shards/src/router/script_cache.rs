@@ -120,7 +120,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_script_in_use_outlasts_any_number_of_others() {
+    fn a_script_in_use_is_not_evicted_by_other_scripts() {
         let mut scripts = ScriptCache::default();
         let sha = sha1_hex(b"return 1");
         scripts.remember(b"return 1");

@@ -29,7 +29,7 @@ fn call(line: &str) -> OwnedCall {
 }
 
 #[test]
-fn answers_that_a_client_does_not_take_stay_with_the_member() {
+fn responses_that_a_client_does_not_read_stay_with_the_member() {
     let mut world = World::new(1, 3);
     let mut slow = world.open();
     slow.session.submit(call(&format!("SET k {}", "v".repeat(MIB / 4))).as_call());
@@ -43,7 +43,7 @@ fn answers_that_a_client_does_not_take_stay_with_the_member() {
 }
 
 #[test]
-fn untaken_answers_of_other_clients_cause_no_error_for_an_answer_of_a_local_member() {
+fn unread_responses_of_other_clients_do_not_fail_a_response_from_a_local_member() {
     let mut world = World::new(1, 3);
     let mut client = world.open();
     client.session.submit(call(&format!("SET k {}", "v".repeat(8 * MIB))).as_call());
@@ -125,7 +125,7 @@ fn a_large_response_does_not_wait_for_the_other_reads_of_its_pipeline() {
 }
 
 #[test]
-fn a_divided_write_that_fails_in_part_is_unknown() {
+fn a_partly_failed_divided_write_has_an_unknown_outcome() {
     let mut world = World::new(1, 3);
     let mut client = world.open();
     let mut ask = |world: &mut World, name: &str| {

@@ -223,7 +223,7 @@ mod tests {
     }
 
     #[test]
-    fn a_growth_is_refused_beforehand_if_any_of_its_splits_would_be() {
+    fn growth_is_rejected_in_advance_if_any_of_its_splits_would_be_rejected() {
         assert_eq!(capacity(3, 5 * GIB).check_growth(&goal(64)), Ok(()));
         let why = capacity(3, GIB).check_growth(&goal(65)).unwrap_err();
         assert!(why.starts_with("only 64 shards") && why.contains("shards per node"), "{why}");
@@ -231,7 +231,7 @@ mod tests {
     }
 
     #[test]
-    fn a_shard_with_more_than_half_of_the_memory_needs_as_many_new_machines_as_it_has() {
+    fn splitting_a_shard_above_half_the_memory_needs_one_new_node_per_voter() {
         let why = capacity(5, 6 * GIB).check_growth(&goal(2)).unwrap_err();
         assert!(why.contains("n1 has too little memory") && why.ends_with("add nodes"), "{why}");
         assert_eq!(

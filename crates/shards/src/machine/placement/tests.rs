@@ -39,7 +39,7 @@ fn counts(cluster: &Cluster) -> Vec<u64> {
 }
 
 #[test]
-fn equal_shards_end_up_even_and_no_more_of_them_move_than_the_new_machines_get() {
+fn equal_shards_are_balanced_by_moving_only_the_replicas_that_new_nodes_receive() {
     for (machines, shards, zones) in [(6, 4, 1), (9, 12, 3), (7, 16, 1), (30, 60, 3)] {
         let zones = Vec::from_iter((0..machines).map(|at| ["a", "b", "c"][at % zones]));
         let before = cluster(&zones, shards);
@@ -52,7 +52,7 @@ fn equal_shards_end_up_even_and_no_more_of_them_move_than_the_new_machines_get()
 }
 
 #[test]
-fn machines_with_a_large_shard_get_fewer_others() {
+fn nodes_with_a_large_shard_get_fewer_other_shards() {
     let mut before = cluster(&[""; 6], 9);
     before.shards.get_mut(&ShardId(1)).unwrap().bytes = 12 * GIB;
     let after = after(&before, Cluster::balance);
@@ -63,7 +63,7 @@ fn machines_with_a_large_shard_get_fewer_others() {
 }
 
 #[test]
-fn a_repair_moves_only_what_is_on_the_unfit_machine_and_says_what_has_no_room() {
+fn a_repair_moves_only_replicas_on_the_ineligible_node_and_reports_lack_of_capacity() {
     let mut before = cluster(&[""; 4], 2);
     host(&mut before, "n0").eligibility = Eligibility::Ineligible("n0 is lost".to_owned());
     host(&mut before, "n3").memory_bytes = GIB;
@@ -78,7 +78,7 @@ fn a_repair_moves_only_what_is_on_the_unfit_machine_and_says_what_has_no_room() 
 }
 
 #[test]
-fn only_a_machine_that_leaves_gives_up_a_vote_without_a_successor() {
+fn only_a_leaving_node_gives_up_a_vote_without_a_replacement() {
     for (eligibility, left) in
         [(Eligibility::Ineligible as fn(_) -> _, 1), (Eligibility::Leaving, 0)]
     {
@@ -89,7 +89,7 @@ fn only_a_machine_that_leaves_gives_up_a_vote_without_a_successor() {
 }
 
 #[test]
-fn a_successor_gets_all_shards_of_the_machine_that_it_replaces_once_it_has_reported() {
+fn a_successor_gets_all_shards_of_the_replaced_node_once_it_has_reported() {
     let mut before = cluster(&[""; 5], 4);
     let old = host(&mut before, "n0");
     old.eligibility = Eligibility::Ineligible(String::new());
@@ -100,7 +100,7 @@ fn a_successor_gets_all_shards_of_the_machine_that_it_replaces_once_it_has_repor
 }
 
 #[test]
-fn a_child_stays_on_the_machines_of_its_parent_as_far_as_they_have_room() {
+fn a_child_shard_stays_on_the_nodes_of_its_parent_that_have_capacity() {
     let mut cluster = cluster(&["a", "b", "c", "a", "b"], 1);
     let child = |it: &Cluster| it.machines_for_child(&it.shards[&ShardId(1)]);
     assert_eq!(child(&cluster).unwrap(), ["n0", "n1", "n2"]);
@@ -176,7 +176,7 @@ fn check(before: &Cluster, after: &Cluster) -> Result<(), String> {
 }
 
 #[test]
-fn any_cluster_is_repaired_and_spread_within_its_limits_and_then_rests() {
+fn any_cluster_is_repaired_and_balanced_within_its_limits_and_then_stays_stable() {
     let first: u64 = std::env::var("QUORATE_TEST_SEED").map_or(0, |seed| seed.parse().unwrap());
     for seed in first..first + 200 {
         let before = random(seed);

@@ -251,7 +251,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn requests_come_back_and_a_time_is_never_later_than_meant() {
+    fn requests_round_trip_and_a_decoded_time_is_never_later_than_the_original() {
         let at = |seconds| Mono(Duration::from_secs(seconds));
         let after = Position { index: 9, chunk: u64::MAX };
         let events = |since| ShardRequest::KeyEvents(Start { after, since, is_exact: true });
@@ -282,7 +282,7 @@ mod tests {
     }
 
     #[test]
-    fn pieces_and_replies_come_back() {
+    fn pieces_and_replies_round_trip() {
         for item in [Ok(Some(Bytes::new())), Ok(Some("x".into())), Ok(None), Err(Error::moved())] {
             assert_eq!(decode_item(encode_item(&item).into()), item);
         }

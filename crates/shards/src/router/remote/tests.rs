@@ -299,7 +299,7 @@ fn every_event() -> MemberMessage {
 }
 
 #[test]
-fn every_request_and_event_comes_back_as_it_was_sent() {
+fn every_request_and_event_round_trips() {
     let bytes =
         RouterMessage::Work { released_tickets: vec![0, 500], batch: every_boxed_request() }
             .encode();
@@ -313,7 +313,7 @@ fn every_request_and_event_comes_back_as_it_was_sent() {
 }
 
 #[test]
-fn the_bytes_of_a_command_and_of_its_answer_are_fixed() {
+fn a_command_and_its_response_have_a_fixed_encoding() {
     let id = u8::try_from(quorate_api::CommandId::Get as u16).unwrap();
     let bytes =
         [&b"\x01\x00\x01\x03\x09\x01\x05\x05"[..], &[id], b"\x00\x02\x02\x03GET\x01k"].concat();
@@ -337,7 +337,7 @@ fn the_bytes_of_a_command_and_of_its_answer_are_fixed() {
 }
 
 #[test]
-fn messages_that_are_cut_or_changed_are_refused_or_understood() {
+fn truncated_messages_are_rejected_and_corrupt_messages_cause_no_panic() {
     let [requests, events] = [
         RouterMessage::Work { released_tickets: vec![], batch: every_boxed_request() }.encode(),
         every_event().encode(),
@@ -409,7 +409,7 @@ fn the_largest_value_passes_in_both_directions_and_nothing_overtakes_it() {
 }
 
 #[test]
-fn a_large_answer_holds_its_own_session_back_until_its_client_takes_it() {
+fn a_large_response_pauses_its_own_session_until_the_client_reads_it() {
     let (mut link, value) = (Link::new(), Reply::bulk(&[0; 5000]));
     let signal = Signal::new(&link.relay, ID.index);
     let large = |is_read| {
@@ -440,7 +440,7 @@ fn a_large_answer_holds_its_own_session_back_until_its_client_takes_it() {
 }
 
 #[test]
-fn an_idle_link_sends_nothing_and_no_write_goes_to_a_machine_that_has_died_meanwhile() {
+fn an_idle_link_is_quiet_and_sends_no_write_to_a_node_that_has_failed_meanwhile() {
     let mut link = Link::new();
     for _ in 0..2 {
         link.send(call(&[b"GET", b"k"]));
@@ -464,7 +464,7 @@ fn an_idle_link_sends_nothing_and_no_write_goes_to_a_machine_that_has_died_meanw
 }
 
 #[test]
-fn a_member_that_retires_does_not_wait_for_a_resting_link_whose_machine_is_gone() {
+fn a_retiring_member_does_not_wait_for_an_idle_link_to_a_failed_node() {
     let mut link = Link::new();
     link.advance(6);
     link.network.cut(&["near"], &["far"]);
@@ -480,7 +480,7 @@ fn a_member_that_retires_does_not_wait_for_a_resting_link_whose_machine_is_gone(
 }
 
 #[test]
-fn both_ends_notice_silence_while_a_client_waits_or_tracks() {
+fn both_ends_detect_an_unresponsive_peer_while_a_client_waits_or_tracks_keys() {
     for batch in [call(&[b"BLPOP", b"k", b"0"]), boxed_batch([BoxedRequest::BeginTracking])] {
         let mut link = Link::new();
         link.send(batch);
@@ -494,7 +494,7 @@ fn both_ends_notice_silence_while_a_client_waits_or_tracks() {
 }
 
 #[test]
-fn a_link_that_breaks_frees_the_answers_that_wait_at_either_end() {
+fn a_broken_link_frees_the_pending_responses_at_both_ends() {
     let mut link = Link::new();
     let counts = [&link.router, &link.relay].map(|it| it.unread_bytes.clone());
     let (signal, value) = (Signal::new(&link.relay, ID.index), Reply::bulk(&[0; 5000]));
@@ -509,7 +509,7 @@ fn a_link_that_breaks_frees_the_answers_that_wait_at_either_end() {
 }
 
 #[test]
-fn what_a_member_sends_away_at_its_shutdown_is_repeated_elsewhere() {
+fn a_request_rejected_by_a_stopping_member_is_reported_as_moved() {
     let stopped = Error::Stopped { reason: "this node is shutting down".into() };
     assert_eq!(Link::new().answer(Err(stopped).into()).answer, Err(Error::moved()));
 }
@@ -542,7 +542,7 @@ impl Sink for Lines {
 }
 
 #[test]
-fn a_flush_gets_its_line_in_the_audit_log_of_its_clients_machine() {
+fn a_flush_is_recorded_in_the_audit_log_of_the_node_of_its_client() {
     let mut link = Link::new();
     let lines = Arc::<Lines>::default();
     let sender = Some(Sender { actor: actor(), audit: Audit::new(Arc::<Lines>::clone(&lines)) });

@@ -77,7 +77,7 @@ fn only_the_moved_keys_of_a_connection_fail_if_the_child_never_serves() {
 }
 
 #[test]
-fn a_flush_that_a_write_has_passed_in_an_unknown_split_is_not_repeated() {
+fn a_flush_overtaken_by_a_write_during_an_unnoticed_split_is_not_retried() {
     let mut world = World::new(1, 1);
     let mut client = world.open();
     world.cluster.split(&split(&world));
@@ -93,7 +93,7 @@ fn a_flush_that_a_write_has_passed_in_an_unknown_split_is_not_repeated() {
 }
 
 #[test]
-fn a_read_that_has_passed_a_refused_write_is_repeated_after_it() {
+fn a_read_that_overtook_a_rejected_write_is_repeated_after_the_write() {
     let mut world = World::new(1, 1);
     let mut client = world.open();
     send(&mut client, &["SET b 1"]);
@@ -134,7 +134,7 @@ fn a_blocked_read_follows_the_first_split_a_move_and_a_broken_link() {
 }
 
 #[test]
-fn a_cache_is_invalidated_at_each_change_and_then_hears_of_writes_again() {
+fn a_client_cache_is_invalidated_at_each_route_change_and_tracking_continues() {
     let mut world = World::new(1, 0);
     let mut client = world.open();
     let mut writer = world.open();
@@ -182,7 +182,7 @@ fn the_first_stale_read_at_another_member_is_linearizable() {
 }
 
 #[test]
-fn when_a_link_breaks_only_the_writes_that_it_has_sent_are_unknown() {
+fn when_a_link_breaks_only_the_sent_writes_have_an_unknown_outcome() {
     let mut world = World::new(1, 1);
     let mut client = world.open();
     world.machine.put(ONE, Location::Remote);
@@ -217,7 +217,7 @@ fn requests_for_an_unavailable_shard_wait_while_other_shards_serve() {
 }
 
 #[test]
-fn a_machine_serves_as_soon_as_it_can_route_and_never_loads_again() {
+fn a_node_serves_as_soon_as_it_can_route_and_never_reports_loading_again() {
     let mut world = World::new(1, 0);
     world.cluster.map.replace(ShardMap::even(1));
     world.machine.is_loading.set(true);

@@ -328,7 +328,7 @@ fn check_final_state(world: &World, models: &[(u64, Data)]) {
 }
 
 #[test]
-fn each_client_is_told_what_one_server_would_tell_it_in_order() {
+fn each_client_gets_the_replies_of_a_single_server_in_order() {
     let first: u64 = std::env::var("QUORATE_TEST_SEED").map_or(1, |seed| seed.parse().unwrap());
     let count = if std::env::var("QUORATE_TEST_ALL").is_ok() { 2000 } else { 60 };
     let rejections = (first..first + count).map(|seed| {
