@@ -242,7 +242,7 @@ pub(crate) fn unusable(error: ApplyError) -> Stream {
 }
 
 /// Converts one group's snapshot stream from a backup into the initial state of the new cluster.
-struct Passage<'a> {
+struct StateConverter<'a> {
     shard: ShardId,
     map: &'a ShardMap,
     state: NewState,
@@ -253,7 +253,7 @@ struct Passage<'a> {
     now_ms: u64,
 }
 
-impl Passage<'_> {
+impl StateConverter<'_> {
     fn take(&mut self, sifted: Sifted<'_>, begin: (Index, NodeId, &Member)) -> Result<(), Stream> {
         match sifted {
             Sifted::System(keyspace) => {
@@ -449,7 +449,7 @@ impl NewGroups<'_> {
         let (index, term) = (Index(self.first.index), Self::term_after(unpacker));
         let member = self.member(config);
         let mark = SnapshotMetadata { index, term, configuration: MembershipConfig::of_one(NODE) };
-        let mut passage = Passage {
+        let mut passage = StateConverter {
             shard: unpacker.shard(),
             map: self.map,
             state: NewState::begin(env, dir, &*config.cellar, mark.clone()).map_err(failed)?,

@@ -16,7 +16,7 @@ use quorate_node::directory::{GROUP, StateMachine, describe};
 use quorate_node::identity::{self, Identity};
 use quorate_node::shards::shards_in;
 
-use crate::stored::{self, Kept};
+use crate::stored::{self, SavedState};
 
 /// The reason why a data directory cannot be inspected.
 #[derive(Debug, thiserror::Error)]
@@ -199,7 +199,7 @@ impl LockedDirectory {
         Log::open(&self.env, &dir.join("log"), LogConfig::default()).map_err(unreadable)
     }
 
-    fn newest(&self, dir: &Path, log: &Log) -> Result<Option<Kept>, InspectError> {
+    fn newest(&self, dir: &Path, log: &Log) -> Result<Option<SavedState>, InspectError> {
         stored::newest(&self.env, dir, self.engine, log, &mut stored::untold).map_err(unreadable)
     }
 }
@@ -262,7 +262,7 @@ pub fn log(env: &Env, dir: &Path, from: Option<u64>, count: u64) -> Result<LogVi
 pub fn snapshot(env: &Env, dir: &Path) -> Result<Option<SnapshotView>, InspectError> {
     let held = hold(env, dir)?;
     let (log, _) = held.log(dir)?;
-    let Some(Kept { path, mark, machine }) = held.newest(dir, &log)? else { return Ok(None) };
+    let Some(SavedState { path, mark, machine }) = held.newest(dir, &log)? else { return Ok(None) };
     let keyspace = machine.keyspace();
     let bytes = if held.engine == EngineKind::Disk {
         keyspace.engine().stats().disk_bytes

@@ -36,7 +36,7 @@ use quorate_node::directory::{
 use quorate_node::identity::{self, FILE, Identity};
 
 pub use self::one_shard::{look_at_shard, recover_shard};
-use crate::stored::{self, Kept};
+use crate::stored::{self, SavedState};
 use crate::{fresh_log, new_state, owners};
 
 /// How far a recovery advances the log index, and therefore the revisions. The jump must exceed the
@@ -278,7 +278,7 @@ fn stored(env: &Env, dir: &Path, tell: Tell<'_>) -> Result<(bool, StoredState), 
         Log::open(&above, &dir.join("log"), LogConfig::default()).map_err(unusable)?;
     let mut load = |bytes, of| tell(Step::Load { bytes, of });
     let kept = stored::newest(&above, dir, identity.engine, &log, &mut load).map_err(unusable)?;
-    let Some(Kept { mark, mut machine, .. }) = kept else {
+    let Some(SavedState { mark, mut machine, .. }) = kept else {
         return Err(RecoverError::Unusable(format!(
             "{} contains no snapshot or stored engine state",
             dir.display()

@@ -16,7 +16,7 @@ use quorate_node::directory::{
 };
 
 /// A progress callback that receives the amount done and the total.
-pub(crate) type Far<'a> = &'a mut dyn FnMut(u64, u64);
+pub(crate) type ProgressFn<'a> = &'a mut dyn FnMut(u64, u64);
 
 /// A progress callback that ignores its reports.
 pub(crate) fn untold(_: u64, _: u64) {}
@@ -27,7 +27,7 @@ const RECORDS_TOLD: u64 = 1024;
 const READ_BYTES: u64 = 8 * 1024 * 1024;
 
 /// The state stored in a data directory, before the log is applied.
-pub(crate) struct Kept {
+pub(crate) struct SavedState {
     /// The snapshot file, or the disk engine's directory.
     pub(crate) path: PathBuf,
     pub(crate) mark: SnapshotMetadata,
@@ -44,8 +44,8 @@ pub(crate) fn newest(
     dir: &Path,
     kind: EngineKind,
     log: &Log,
-    tell: Far<'_>,
-) -> Result<Option<Kept>, String> {
+    tell: ProgressFn<'_>,
+) -> Result<Option<SavedState>, String> {
     let text = |error: &dyn std::fmt::Display| error.to_string();
     let found = if kind == EngineKind::Disk {
         let path = dir.join(ENGINE_DIR);
@@ -68,7 +68,7 @@ pub(crate) fn newest(
     };
     let Some((path, RestoredState { mark, keyspace, .. })) = found else { return Ok(None) };
     let machine = StateMachine::of(keyspace).map_err(|error| text(&error))?;
-    Ok(Some(Kept { path, mark, machine }))
+    Ok(Some(SavedState { path, mark, machine }))
 }
 
 /// Reads the whole state of `machine`, and returns the number of records. A state in memory was
@@ -122,7 +122,7 @@ pub(crate) fn replay(
     machine: &mut StateMachine,
     applied: (Index, Term),
     to: Index,
-    tell: Far<'_>,
+    tell: ProgressFn<'_>,
 ) -> Result<(Index, Term), String> {
     let (purged, _) = log.purged(GROUP);
     if applied.0 < purged {
