@@ -25,9 +25,9 @@ use super::sink::{Pieces, Sink};
 /// The keys that hold a result that replay may not reproduce, or a value derived from one. If the
 /// set overflows or the import resumes in another process, the comparison finds the untracked keys.
 #[derive(Debug, Default)]
-pub(crate) struct Inexact(Names);
+pub(crate) struct InexactKeys(Names);
 
-impl Inexact {
+impl InexactKeys {
     /// Notes a command that was executed in `db`.
     pub(crate) fn note(&mut self, db: u64, args: Args<'_>) {
         let is_inexact = is_inexact(args);
@@ -73,7 +73,7 @@ pub(crate) fn copy_groups(
     dumps: &mut Dumps<'_>,
     blocks: &mut Blocks,
 ) -> Outcome<()> {
-    let mut groups = Groups(blocks);
+    let mut groups = GroupSink(blocks);
     let mut copy = |dumps: &mut Dumps<'_>, streams: Keys| {
         dumps.fetch_all(streams, &mut groups, |_, _, _| Ok(()))
     };
@@ -105,9 +105,9 @@ fn is_inexact(args: Args<'_>) -> bool {
 }
 
 /// A sink that overwrites the consumer groups of each stream, but not the stream's entries.
-struct Groups<'a>(&'a mut Blocks);
+struct GroupSink<'a>(&'a mut Blocks);
 
-impl Sink for Groups<'_> {
+impl Sink for GroupSink<'_> {
     fn key(&mut self, key: &Key, pieces: Pieces<'_>) -> Outcome<()> {
         let mut rebuild = Rebuild::onto(&key.name, key.deadline_ms);
         let unfit = |cause| Halt::Unfit(format!("{}: {cause}", key_name(key.db, &key.name)));

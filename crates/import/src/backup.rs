@@ -13,7 +13,7 @@ use quorate_client::redis::connection::Endpoint;
 use quorate_rdb::{Key, Piece};
 use serde_json::Value;
 
-use self::restoring::Restoring;
+use self::restoring::RestoreSink;
 use crate::clock::Clock;
 use crate::compare::Comparison;
 use crate::mapping::Selection;
@@ -34,7 +34,7 @@ pub enum Mode {
 
 /// The counts of what a restore did with the backup's keys.
 #[derive(Debug, Default)]
-pub struct Tally {
+pub struct RestoreCounts {
     /// The keys that were selected.
     pub keys: u64,
     /// The number of function libraries in the backup. Libraries are never copied.
@@ -43,7 +43,7 @@ pub struct Tally {
     outcomes: Vec<(&'static str, Findings)>,
 }
 
-impl Tally {
+impl RestoreCounts {
     /// Returns the count of each outcome by name, for the report.
     pub fn facts(self, as_json: bool) -> Vec<(&'static str, Value)> {
         let mut facts = Vec::new();
@@ -97,12 +97,17 @@ impl Receiver {
     ///
     /// # Errors
     /// Some keys were not processed. The message explains how to continue.
-    pub fn take(self, input: &mut dyn Read, selection: &Selection, mode: Mode) -> Outcome<Tally> {
+    pub fn take(
+        self,
+        input: &mut dyn Read,
+        selection: &Selection,
+        mode: Mode,
+    ) -> Outcome<RestoreCounts> {
         let Self(mut target) = self;
         let mut give = |clock: Clock, sink: &mut dyn Sink| {
             clock.warn_if_ahead();
-            let (tally, progress) = (Tally::default(), Progress::new());
-            let mut living = Living { sink, clock, tally, expired: 0, progress };
+            let (tally, progress) = (RestoreCounts::default(), Progress::new());
+            let mut living = UnexpiredSink { sink, clock, tally, expired: 0, progress };
             let mut input = BufReader::new(&mut *input);
             while !input.fill_buf().map_err(|it| Halt::Failed(it.to_string()))?.is_empty() {
                 sink::snapshot(&mut input, [0, 0], selection, &mut living)?;
@@ -124,30 +129,30 @@ impl Receiver {
                 ("equal", equal),
                 ("expired", unlisted(expired)),
             ];
-            return Ok(Tally { outcomes, ..tally });
+            return Ok(RestoreCounts { outcomes, ..tally });
         }
-        let mut restoring = Restoring::begin(target, mode)?;
+        let mut restoring = RestoreSink::begin(target, mode)?;
         let given = give(restoring.clock, &mut restoring)
             .and_then(|given| restoring.finish().map(|()| given));
         let (tally, expired) = given.map_err(|halt| restoring.give_up(&halt))?;
         let mut outcomes = vec![("restored", unlisted(restoring.restored))];
         outcomes.extend((mode == Mode::Missing).then_some(("left_alone", restoring.left)));
         outcomes.push(("expired", unlisted(expired + restoring.expired)));
-        Ok(Tally { outcomes, ..tally })
+        Ok(RestoreCounts { outcomes, ..tally })
     }
 }
 
 /// Passes only unexpired keys and hash fields to `sink`. An expired key must not replace, and
 /// thereby delete, a key that was written after the backup.
-struct Living<'a> {
+struct UnexpiredSink<'a> {
     sink: &'a mut dyn Sink,
     clock: Clock,
-    tally: Tally,
+    tally: RestoreCounts,
     expired: u64,
     progress: Progress,
 }
 
-impl Sink for Living<'_> {
+impl Sink for UnexpiredSink<'_> {
     fn key(&mut self, key: &Key, pieces: Pieces<'_>) -> Outcome<()> {
         self.tally.keys += 1;
         self.progress.show("done", Unit::Keys, self.tally.keys, None);

@@ -128,7 +128,7 @@ impl Shard {
     }
 }
 
-pub(crate) struct Board {
+pub(crate) struct ImportState {
     /// The label and the unit of the current stage in the progress line.
     stage: Mutex<(&'static str, Unit)>,
     pub(crate) done: AtomicU64,
@@ -150,7 +150,7 @@ pub(crate) struct Board {
     ends: Sender<Outcome<Report>>,
 }
 
-impl Board {
+impl ImportState {
     pub(crate) fn new(ends: Sender<Outcome<Report>>) -> Self {
         Self {
             stage: Mutex::new(("", Unit::Bytes)),
@@ -186,7 +186,7 @@ impl Board {
         })
     }
 
-    /// Like [`Board::guard`], but runs `work` on a detached thread.
+    /// Like [`ImportState::guard`], but runs `work` on a detached thread.
     pub(crate) fn spawn(
         self: &Arc<Self>,
         name: &str,
@@ -248,7 +248,7 @@ impl Display {
         Self { progress: Progress::new(), logged_at: Instant::now() }
     }
 
-    pub(crate) fn draw(&mut self, board: &Board) {
+    pub(crate) fn draw(&mut self, board: &ImportState) {
         self.progress.show_with(|| board.line());
         if !progress::is_shown() && self.logged_at.elapsed() >= LOG_EVERY {
             self.logged_at = Instant::now();
@@ -263,7 +263,7 @@ mod tests {
 
     #[test]
     fn the_line_has_a_bar_while_keys_are_copied_and_the_lag_after_that() {
-        let (board, shard) = (Board::new(std::sync::mpsc::channel().0), Shard::new(""));
+        let (board, shard) = (ImportState::new(std::sync::mpsc::channel().0), Shard::new(""));
         *locked(&board.followed) = (vec![Arc::clone(&shard)], "bytes");
         board.begin("copied", Unit::Keys, 10);
         board.done.store(4, SeqCst);

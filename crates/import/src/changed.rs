@@ -15,8 +15,8 @@ use std::time::Instant;
 use quorate_client::halt::Outcome;
 
 use super::blocks::Blocks;
-use super::board::{Board, Shard, locked};
-use super::commands::{self, Command, Meaning, Origin};
+use super::board::{ImportState, Shard, locked};
+use super::commands::{self, Command, CommandAction, Origin};
 use super::dumps::Dumps;
 use super::events::Names;
 use super::mapping::Selection;
@@ -24,7 +24,7 @@ use super::record::Position;
 use super::sink::Sink as _;
 use super::{scan, translation};
 
-pub(crate) struct Changed<'a> {
+pub(crate) struct ChangedKeys<'a> {
     dumps: Dumps<'a>,
     selection: &'a Selection,
     keys: Names,
@@ -34,7 +34,7 @@ pub(crate) struct Changed<'a> {
     position: Position,
 }
 
-impl<'a> Changed<'a> {
+impl<'a> ChangedKeys<'a> {
     pub(crate) fn new(dumps: Dumps<'a>, selection: &'a Selection, position: Position) -> Self {
         Self { dumps, selection, keys: Names::default(), round_end: 0, position }
     }
@@ -52,16 +52,16 @@ impl<'a> Changed<'a> {
             meaning => meaning,
         };
         match meaning {
-            Some(Meaning::Select(selected)) => *db = selected,
+            Some(CommandAction::Select(selected)) => *db = selected,
             // A flush may remove keys that were copied after it ran at the source. The commands
             // that wrote those keys follow in the stream, so the keys are copied again.
-            Some(Meaning::Flush(databases)) => commands::flush(&databases, blocks)?,
-            Some(Meaning::Same) if commands::is(args.at(0), "FLUSHALL") => {
+            Some(CommandAction::Flush(databases)) => commands::flush(&databases, blocks)?,
+            Some(CommandAction::Same) if commands::is(args.at(0), "FLUSHALL") => {
                 blocks.command(0, args)?;
             }
             // SWAPDB would move keys that were copied after it ran at the source, and no later
             // command would cause them to be copied again.
-            Some(Meaning::Same | Meaning::Instead(_)) => {
+            Some(CommandAction::Same | CommandAction::Instead(_)) => {
                 return Err(translation::unfollowable(
                     args,
                     "the import fetches changed keys with DUMP, because the cluster is sharded, \
@@ -97,7 +97,7 @@ impl<'a> Changed<'a> {
     pub(crate) fn copy(
         &mut self,
         (offset, db): (u64, u64),
-        (board, shard): (&Board, &Shard),
+        (board, shard): (&ImportState, &Shard),
         blocks: &mut Blocks,
     ) -> Outcome<()> {
         if offset < self.round_end {

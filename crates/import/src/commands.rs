@@ -21,14 +21,14 @@ const LINE_BYTES_MAX: u64 = 4096;
 
 /// Why no command could be read.
 #[derive(Debug)]
-pub(crate) enum Unreadable {
+pub(crate) enum ReadError {
     /// The input ends within a command.
     Cut,
     Damaged(&'static str),
     Io(io::Error),
 }
 
-impl Unreadable {
+impl ReadError {
     /// Converts the error to an import failure for the command that begins at `offset`.
     pub(crate) fn at(self, offset: u64) -> Halt {
         Halt::Failed(match self {
@@ -74,20 +74,20 @@ impl<R: BufRead> Commands<R> {
     }
 
     /// The next command; `None` at the end.
-    pub(crate) fn next(&mut self) -> Result<Option<Command<'_>>, Unreadable> {
+    pub(crate) fn next(&mut self) -> Result<Option<Command<'_>>, ReadError> {
         loop {
-            match self.input.fill_buf().map_err(Unreadable::Io)?.first() {
+            match self.input.fill_buf().map_err(ReadError::Io)?.first() {
                 None => return Ok(None),
                 Some(b'*') => break,
                 // Skip AOF annotations, and the newlines that a primary sends as keepalives.
                 Some(b'#' | b'\n') => self.read_line()?,
-                Some(_) => return Err(Unreadable::Damaged("it does not begin with *")),
+                Some(_) => return Err(ReadError::Damaged("it does not begin with *")),
             }
             self.offset += std::mem::take(&mut self.read);
         }
         let count = self.header(b'*')?;
         if count == 0 {
-            return Err(Unreadable::Damaged("it has no arguments"));
+            return Err(ReadError::Damaged("it has no arguments"));
         }
         self.bytes.clear();
         self.bytes.shrink_to(VALUE_BYTES_MAX);
@@ -110,37 +110,37 @@ impl<R: BufRead> Commands<R> {
         Ok(Some(Command { args, is_too_large, end: self.offset }))
     }
 
-    fn read_line(&mut self) -> Result<(), Unreadable> {
+    fn read_line(&mut self) -> Result<(), ReadError> {
         self.line.clear();
         let mut input = (&mut self.input).take(LINE_BYTES_MAX);
-        self.read += input.read_until(b'\n', &mut self.line).map_err(Unreadable::Io)? as u64;
+        self.read += input.read_until(b'\n', &mut self.line).map_err(ReadError::Io)? as u64;
         match self.line.last() {
             Some(b'\n') => Ok(()),
-            _ if input.limit() == 0 => Err(Unreadable::Damaged("a line exceeds the length limit")),
-            _ => Err(Unreadable::Cut),
+            _ if input.limit() == 0 => Err(ReadError::Damaged("a line exceeds the length limit")),
+            _ => Err(ReadError::Cut),
         }
     }
 
-    fn header(&mut self, kind: u8) -> Result<usize, Unreadable> {
+    fn header(&mut self, kind: u8) -> Result<usize, ReadError> {
         self.read_line()?;
         let Some(line) = self.line.strip_suffix(b"\r\n") else {
-            return Err(Unreadable::Damaged(
+            return Err(ReadError::Damaged(
                 "a line ends in LF instead of CRLF; the file may have been copied in text mode",
             ));
         };
         let digits = line.strip_prefix(&[kind]).and_then(|digits| str::from_utf8(digits).ok());
         digits
             .and_then(|it| it.parse().ok())
-            .ok_or(Unreadable::Damaged("a length header is missing or invalid"))
+            .ok_or(ReadError::Damaged("a length header is missing or invalid"))
     }
 
-    fn read_word(&mut self, length: u64, is_dropped: bool) -> Result<(), Unreadable> {
+    fn read_word(&mut self, length: u64, is_dropped: bool) -> Result<(), ReadError> {
         let (mut word, start) = ((&mut self.input).take(length), self.bytes.len());
         let read = match is_dropped {
             true => io::copy(&mut word, &mut io::sink()),
             false => word.read_to_end(&mut self.bytes).map(|read| read as u64),
         };
-        self.read += read.map_err(Unreadable::Io)?;
+        self.read += read.map_err(ReadError::Io)?;
         if !is_dropped {
             let [start, end] = [start, self.bytes.len()].map(|at| u32::try_from(at).unwrap_or(0));
             self.spans.push(Span { start, end });
@@ -148,9 +148,7 @@ impl<R: BufRead> Commands<R> {
         self.read_line()?;
         match self.line == b"\r\n" {
             true => Ok(()),
-            false => {
-                Err(Unreadable::Damaged("the length of an argument does not match its header"))
-            }
+            false => Err(ReadError::Damaged("the length of an argument does not match its header")),
         }
     }
 }
@@ -256,7 +254,7 @@ pub(crate) enum Origin {
 
 /// How the import handles a source command.
 #[derive(Debug)]
-pub(crate) enum Meaning {
+pub(crate) enum CommandAction {
     Nothing,
     Select(u64),
     Multi,
@@ -274,21 +272,21 @@ pub(crate) fn apart_from_keys(
     args: Args<'_>,
     origin: Origin,
     selection: &Selection,
-) -> Outcome<Option<Meaning>> {
+) -> Outcome<Option<CommandAction>> {
     let is_any = |names: &[&str]| names.iter().any(|name| is(args.at(0), name));
     let is_shard = origin != Origin::Whole;
     Ok(Some(if let Some(db) = selected(args) {
-        Meaning::Select(db)
+        CommandAction::Select(db)
     } else if is_any(&["MULTI"]) {
-        Meaning::Multi
+        CommandAction::Multi
     } else if is_any(&["EXEC"]) {
-        Meaning::Exec
+        CommandAction::Exec
     } else if is_any(&["PING", "REPLCONF", "PUBLISH", "SPUBLISH", "PFCOUNT", "PFDEBUG"]) {
         // PFCOUNT and PFDEBUG change only the encoding of a HyperLogLog.
-        Meaning::Nothing
+        CommandAction::Nothing
     } else if is_any(&["XCFGSET", "XIDMPRECORD"]) {
         selection.has_producers.store(true, SeqCst);
-        Meaning::Nothing
+        CommandAction::Nothing
     } else if is_shard
         && is_any(&["RESTORE-ASKING", "CLUSTER", "TRIMSLOTS", "SFLUSH", "FLUSHALL", "FLUSHDB"])
     {
@@ -297,7 +295,7 @@ pub(crate) fn apart_from_keys(
             Quoted(args.at(0))
         )));
     } else if origin == (Origin::Shard { is_first: false }) && is_any(&["FUNCTION"]) {
-        Meaning::Nothing
+        CommandAction::Nothing
     } else {
         return Ok(None);
     }))
@@ -309,7 +307,7 @@ pub(crate) fn meaning(
     db: u64,
     origin: Origin,
     selection: &Selection,
-) -> Outcome<Meaning> {
+) -> Outcome<CommandAction> {
     if let Some(meaning) = apart_from_keys(command.args, origin, selection)? {
         return Ok(meaning);
     }
@@ -320,8 +318,8 @@ pub(crate) fn meaning(
         return unfit(too_large);
     }
     let translated = match translation::of(db, command.args, selection)? {
-        Meaning::Same => None,
-        Meaning::Instead(other) => Some(other),
+        CommandAction::Same => None,
+        CommandAction::Instead(other) => Some(other),
         other => return Ok(other),
     };
     let args = translated.as_ref().map_or(command.args, OwnedArgs::as_args);
@@ -341,10 +339,10 @@ pub(crate) fn meaning(
     } else if to.is_some_and(is_beyond) && !is_any(&["FLUSHALL", "FUNCTION", "SWAPDB"]) {
         return unfit(&format!("Quorate supports only {DATABASES} databases"));
     } else if is_restore(name) {
-        return Ok(Meaning::Restore);
+        return Ok(CommandAction::Restore);
     }
     Ok(match rewrite::of(args, selection) {
-        Meaning::Same => translated.map_or(Meaning::Same, Meaning::Instead),
+        CommandAction::Same => translated.map_or(CommandAction::Same, CommandAction::Instead),
         other => other,
     })
 }
@@ -380,14 +378,14 @@ pub(crate) fn replay(
     // A command that needs no database may arrive while an excluded database is selected.
     let known_db = selection.mapping.database(*db).filter(|db| !is_beyond(*db)).unwrap_or(0);
     match meaning(command, *db, origin, selection)? {
-        Meaning::Nothing => {}
-        Meaning::Select(selected) => *db = selected,
-        Meaning::Multi => blocks.begin_transaction()?,
-        Meaning::Exec => blocks.is_in_transaction = false,
-        Meaning::Same => blocks.command(known_db, args)?,
-        Meaning::Instead(other) => blocks.command(known_db, other.as_args())?,
-        Meaning::Flush(databases) => flush(&databases, blocks)?,
-        Meaning::Restore => {
+        CommandAction::Nothing => {}
+        CommandAction::Select(selected) => *db = selected,
+        CommandAction::Multi => blocks.begin_transaction()?,
+        CommandAction::Exec => blocks.is_in_transaction = false,
+        CommandAction::Same => blocks.command(known_db, args)?,
+        CommandAction::Instead(other) => blocks.command(known_db, other.as_args())?,
+        CommandAction::Flush(databases) => flush(&databases, blocks)?,
+        CommandAction::Restore => {
             restore(*db, args, selection, blocks).map_err(|halt| match halt {
                 Halt::Failed(why) => Halt::Spoiled(why),
                 other => other,
@@ -408,7 +406,7 @@ mod tests {
         let mut commands = Commands::new(bytes.as_slice(), 0);
         let selection = Selection { skipped: vec!["tmp:*".to_owned()], ..Selection::default() };
         match meaning(&commands.next().unwrap().unwrap(), 2, origin, &selection) {
-            Ok(Meaning::Instead(other)) => {
+            Ok(CommandAction::Instead(other)) => {
                 let words: Vec<_> = other.as_args().iter_from(0).collect();
                 String::from_utf8(words.join(&b' ')).unwrap()
             }
@@ -477,13 +475,13 @@ mod tests {
         let whole = b"#TS:1\r\n*2\r\n$3\r\nDEL\r\n$2\r\n\r\n\r\n";
         for end in 8..whole.len() {
             let mut commands = Commands::new(&whole[..end], 100);
-            assert!(matches!(commands.next(), Err(Unreadable::Cut)), "{end}");
+            assert!(matches!(commands.next(), Err(ReadError::Cut)), "{end}");
             assert_eq!(commands.offset, 107);
         }
         assert_eq!(Commands::new(&whole[..], 0).next().unwrap().unwrap().end, whole.len() as u64);
         for damaged in ["*1\n$1\nx\n", "*1\r\n$1\r\nxy\r\n", "*0\r\n", "*1\r\n$-1\r\n", "\0\0"] {
             let mut commands = Commands::new(damaged.as_bytes(), 0);
-            assert!(matches!(commands.next(), Err(Unreadable::Damaged(_))), "{damaged:?}");
+            assert!(matches!(commands.next(), Err(ReadError::Damaged(_))), "{damaged:?}");
         }
     }
 }

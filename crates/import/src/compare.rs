@@ -310,7 +310,7 @@ impl Sink for Comparison {
 
 /// A fixed-size hash bitmap of the keys that an append-only file's commands modify. A false
 /// positive only excludes a key from the comparison.
-pub(crate) struct Touched {
+pub(crate) struct TouchedKeys {
     /// The bitmap, indexed by the hash of a key.
     bits: Vec<u64>,
     /// True after a command without keys, such as FLUSHDB, which may have modified any key.
@@ -318,13 +318,13 @@ pub(crate) struct Touched {
     has_functions: bool,
 }
 
-impl Default for Touched {
+impl Default for TouchedKeys {
     fn default() -> Self {
         Self { bits: vec![0; Self::WORDS], is_all: false, has_functions: false }
     }
 }
 
-impl Touched {
+impl TouchedKeys {
     const WORDS: usize = 1 << 21;
 
     fn place(key: &[u8]) -> (usize, u64) {
@@ -348,11 +348,11 @@ impl Touched {
     }
 }
 
-struct Untouched<'a>(&'a Touched, &'a mut Comparison);
+struct Untouched<'a>(&'a TouchedKeys, &'a mut Comparison);
 
 impl Sink for Untouched<'_> {
     fn key(&mut self, key: &Key, pieces: Pieces<'_>) -> Outcome<()> {
-        let (word, bit) = Touched::place(&key.name);
+        let (word, bit) = TouchedKeys::place(&key.name);
         let is_touched = self.0.bits.get(word).is_some_and(|word| word & bit != 0);
         if is_touched { Ok(()) } else { self.1.key(key, pieces) }
     }

@@ -12,7 +12,7 @@ use quorate_client::redis::connection::{
 use quorate_rdb::{Kind, document};
 use quorate_resp::Value;
 
-use super::board::{Board, Retries};
+use super::board::{ImportState, Retries};
 use super::events::{Events, Keys};
 use super::job::now_ms;
 use super::mapping::Selection;
@@ -107,7 +107,7 @@ impl<'a> Dumps<'a> {
     pub(crate) fn scan(
         &mut self,
         from: [u64; 2],
-        board: &Board,
+        board: &ImportState,
         sink: &mut dyn Sink,
     ) -> Outcome<()> {
         for db in self.databases()?.into_keys().filter(|db| *db >= from[0]) {

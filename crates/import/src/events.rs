@@ -11,7 +11,7 @@ use quorate_client::halt::{Halt, Outcome};
 use quorate_client::redis::connection::{Connection, Endpoint, SILENCE_MAX, encoded, items, text};
 use quorate_resp::Value;
 
-use super::board::{Board, Shard, locked};
+use super::board::{ImportState, Shard, locked};
 
 /// The memory limit of a set of key names, and the overhead of each name in bytes.
 const NAMES_BYTES_MAX: usize = 1024 * 1024 * 1024;
@@ -70,7 +70,7 @@ impl Events {
     pub(crate) fn subscribe(
         server: &Endpoint,
         shard: &Arc<Shard>,
-        board: &Arc<Board>,
+        board: &Arc<ImportState>,
         notes: &mut Vec<String>,
     ) -> Outcome<Arc<Self>> {
         let mut connection = server.connect()?;

@@ -14,14 +14,14 @@ use quorate_client::redis::transfer::MARK_BYTES;
 use xxhash_rust::xxh3::Xxh3;
 
 use super::blocks::Blocks;
-use super::board::{Board, Shard};
-use super::commands::{self, Commands, Meaning, Origin, Unreadable};
-use super::compare::{Comparison, Touched};
+use super::board::{ImportState, Shard};
+use super::commands::{self, CommandAction, Commands, Origin, ReadError};
+use super::compare::{Comparison, TouchedKeys};
 use super::manifest;
 use super::mapping::Selection;
 use super::record::{Position, Record};
 use super::routes::Routes;
-use super::sink::{self, Counted, Sink};
+use super::sink::{self, CountingReader, Sink};
 use super::source::Source;
 use super::survey::Survey;
 use super::translation;
@@ -41,7 +41,7 @@ pub(crate) const WITHOUT_COMMANDS: &str =
 
 /// An input file. It stays open, so that every pass reads the same data even if Redis replaces it.
 #[derive(Debug)]
-pub(crate) struct Part {
+pub(crate) struct InputFile {
     pub(crate) path: PathBuf,
     file: File,
     /// The offset at which the file's usable data ends.
@@ -52,7 +52,7 @@ pub(crate) fn failed(path: &Path, why: impl std::fmt::Display) -> Halt {
     Halt::Failed(format!("{}: {why}", path.display()))
 }
 
-impl Part {
+impl InputFile {
     pub(crate) fn open(path: &Path) -> Outcome<Self> {
         let facts = fs::metadata(path).map_err(|error| failed(path, error))?;
         if !facts.is_file() {
@@ -69,14 +69,17 @@ impl Part {
     pub(crate) fn read<'a>(
         &'a self,
         at: u64,
-        board: &'a Board,
-    ) -> BufReader<Counted<'a, Rest<'a>>> {
-        BufReader::with_capacity(BUFFER_BYTES, Counted(Rest { part: self, at }, &board.done))
+        board: &'a ImportState,
+    ) -> BufReader<CountingReader<'a, FileReader<'a>>> {
+        BufReader::with_capacity(
+            BUFFER_BYTES,
+            CountingReader(FileReader { part: self, at }, &board.done),
+        )
     }
 
     fn bytes(&self, at: u64, count: u64) -> Outcome<Vec<u8>> {
         let mut bytes = Vec::new();
-        let read = Rest { part: self, at }.take(count).read_to_end(&mut bytes);
+        let read = FileReader { part: self, at }.take(count).read_to_end(&mut bytes);
         read.map(|_| bytes).map_err(|error| failed(&self.path, error))
     }
 
@@ -117,13 +120,13 @@ impl Part {
     }
 }
 
-/// Reads a [`Part`] from an offset to its end.
-pub(crate) struct Rest<'a> {
-    part: &'a Part,
+/// Reads an [`InputFile`] from an offset to its end.
+pub(crate) struct FileReader<'a> {
+    part: &'a InputFile,
     at: u64,
 }
 
-impl Read for Rest<'_> {
+impl Read for FileReader<'_> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let left = usize::try_from(self.part.end.saturating_sub(self.at)).unwrap_or(usize::MAX);
         let (buffer, _) = buffer.split_at_mut(left.min(buffer.len()));
@@ -134,7 +137,7 @@ impl Read for Rest<'_> {
 }
 
 /// Opens the files that make up the source at `path`, in load order.
-fn parts(path: &Path) -> Outcome<Vec<Part>> {
+fn parts(path: &Path) -> Outcome<Vec<InputFile>> {
     let is_manifest = |path: &Path| path.extension().is_some_and(|it| it == "manifest");
     let mut manifest = path.to_owned();
     if path.is_dir() {
@@ -167,14 +170,14 @@ fn parts(path: &Path) -> Outcome<Vec<Part>> {
             "no such file. To import from a server, use a URL that begins with redis://",
         ));
     } else if !is_manifest(path) {
-        return Ok(vec![Part::open(path)?]);
+        return Ok(vec![InputFile::open(path)?]);
     }
-    let text = Part::open(&manifest)?;
+    let text = InputFile::open(&manifest)?;
     if text.end > MANIFEST_BYTES_MAX {
         return Err(failed(&manifest, "the file is too large to be an AOF manifest"));
     }
     let names = manifest::files(&text.bytes(0, text.end)?).map_err(|why| failed(&manifest, why))?;
-    names.iter().map(|name| Part::open(&manifest.with_file_name(name))).collect()
+    names.iter().map(|name| InputFile::open(&manifest.with_file_name(name))).collect()
 }
 
 /// Returns the files that an import of `path` would read, or `None` if the manifest is invalid or
@@ -184,22 +187,22 @@ pub fn source_files(path: &Path) -> Option<Vec<PathBuf>> {
 }
 
 pub(crate) struct Files<'a> {
-    board: &'a Board,
+    board: &'a ImportState,
     selection: &'a Selection,
     routes: Arc<Routes>,
     shards: [Arc<Shard>; 1],
-    parts: Vec<Part>,
+    parts: Vec<InputFile>,
     fingerprint: u64,
     /// The length of the snapshot at the start of the first part; 0 if there is none.
     snapshot_bytes: u64,
     /// The keys that the commands change; `None` if there are no commands.
-    touched: Option<Touched>,
+    touched: Option<TouchedKeys>,
 }
 
 impl<'a> Files<'a> {
     pub(crate) fn open(
         path: &Path,
-        board: &'a Board,
+        board: &'a ImportState,
         selection: &'a Selection,
         routes: Arc<Routes>,
     ) -> Outcome<Self> {
@@ -243,10 +246,14 @@ impl<'a> Files<'a> {
     }
 
     /// Returns `meaning` unchanged, or fails if a sharded cluster can't replay the command.
-    fn routable(&self, (db, args): (u64, Args<'_>), meaning: Meaning) -> Outcome<Meaning> {
+    fn routable(
+        &self,
+        (db, args): (u64, Args<'_>),
+        meaning: CommandAction,
+    ) -> Outcome<CommandAction> {
         let sent = match &meaning {
-            Meaning::Same if self.routes.has_shards() => args,
-            Meaning::Instead(other) if self.routes.has_shards() => other.as_args(),
+            CommandAction::Same if self.routes.has_shards() => args,
+            CommandAction::Instead(other) if self.routes.has_shards() => other.as_args(),
             _ => return Ok(meaning),
         };
         if ["EVAL", "EVALSHA", "FCALL"].iter().any(|name| commands::is(args.at(0), name)) {
@@ -260,9 +267,9 @@ impl<'a> Files<'a> {
     /// is not inside an open transaction.
     fn survey_commands(
         &self,
-        (part, from): (&Part, u64),
+        (part, from): (&InputFile, u64),
         survey: &mut Survey,
-        touched: &mut Option<Touched>,
+        touched: &mut Option<TouchedKeys>,
     ) -> Outcome<u64> {
         let mut commands = Commands::new(part.read(from, self.board), from);
         let (mut db, mut multi_at) = (0, None);
@@ -270,11 +277,11 @@ impl<'a> Files<'a> {
             let offset = commands.offset;
             let command = match commands.next() {
                 Ok(Some(command)) => command,
-                Ok(None) | Err(Unreadable::Cut) => {
+                Ok(None) | Err(ReadError::Cut) => {
                     let end = multi_at.unwrap_or(commands.offset);
                     return part.check_cut(end, commands.offset).map(|()| end);
                 }
-                Err(error @ Unreadable::Damaged(_)) if part.ends_with_zero()? => {
+                Err(error @ ReadError::Damaged(_)) if part.ends_with_zero()? => {
                     let end = multi_at.unwrap_or(offset);
                     return Err(Halt::Failed(format!(
                         "{}. The file ends with zero bytes, which a power failure can leave. To \
@@ -288,17 +295,19 @@ impl<'a> Files<'a> {
             };
             let meaning = commands::meaning(&command, db, Origin::Whole, self.selection);
             match meaning.and_then(|meaning| self.routable((db, command.args), meaning)) {
-                Ok(Meaning::Select(selected)) => db = selected,
-                Ok(Meaning::Multi) => {
+                Ok(CommandAction::Select(selected)) => db = selected,
+                Ok(CommandAction::Multi) => {
                     if let Some(open) = multi_at.replace(offset) {
-                        return Err(Unreadable::Damaged("this MULTI has no EXEC").at(open));
+                        return Err(ReadError::Damaged("this MULTI has no EXEC").at(open));
                     }
                 }
-                Ok(Meaning::Exec) => multi_at = None,
-                Ok(Meaning::Nothing) if translation::index_command(command.args).is_some() => {
+                Ok(CommandAction::Exec) => multi_at = None,
+                Ok(CommandAction::Nothing)
+                    if translation::index_command(command.args).is_some() =>
+                {
                     survey.note_indexes();
                 }
-                Ok(Meaning::Nothing) => {}
+                Ok(CommandAction::Nothing) => {}
                 Ok(meaning) => {
                     survey.command((db, command.args), &meaning, self.selection)?;
                     touched.get_or_insert_default().add(command.args, &self.selection.mapping);
@@ -342,7 +351,7 @@ impl Source for Files<'_> {
                 .map_err(|halt| halt.within(part.path.display()))?;
             // Only the last file, which Redis was writing when it stopped, may be truncated.
             if last_end < part.end && number < self.parts.len() {
-                return Err(Unreadable::Cut.at(last_end).within(part.path.display()));
+                return Err(ReadError::Cut.at(last_end).within(part.path.display()));
             }
             from = 0;
         }

@@ -12,7 +12,7 @@ use quorate_client::halt::{Halt, Outcome};
 use quorate_client::progress::say;
 
 use super::blocks::Blocks;
-use super::board::{Board, Shard, locked};
+use super::board::{ImportState, Shard, locked};
 use super::chains::{Chain, Chains};
 use super::clock::Clock;
 use super::compare::Comparison;
@@ -20,11 +20,11 @@ use super::differences;
 use super::files::{self, Files};
 use super::lag;
 use super::obstacles::{self, NO_REPLAY, RESTART};
-use super::options::{Options, Place};
+use super::options::{Options, SourceLocation};
 use super::pause;
 use super::record::{Position, Record};
 use super::replica::Replica;
-use super::report::{Copied, Report, mib};
+use super::report::{ImportSummary, Report, mib};
 use super::routes::{Route, Routes};
 use super::scan::Scan;
 use super::sink::{self, WAY_OUT};
@@ -58,7 +58,7 @@ fn spool_of(options: &Options, run: u64) -> PathBuf {
 }
 
 /// Runs the import or, with `--check`, only the inspection.
-pub(crate) fn run(options: &Options, board: &Arc<Board>) -> Outcome<Report> {
+pub(crate) fn run(options: &Options, board: &Arc<ImportState>) -> Outcome<Report> {
     let mut target = Target::open(&options.cluster, &options.addrs)?;
     let (mut report, mut users) = (Report::default(), Users::default());
     if let Some(chosen) = &options.users {
@@ -84,16 +84,18 @@ pub(crate) fn run(options: &Options, board: &Arc<Board>) -> Outcome<Report> {
 
 fn open<'a>(
     options: &'a Options,
-    board: &'a Arc<Board>,
+    board: &'a Arc<ImportState>,
     run: u64,
     (routes, is_shared): (&Arc<Routes>, bool),
 ) -> Outcome<Box<dyn Source + 'a>> {
     let source: Box<dyn Source> = match &options.source {
-        Place::Files(path) => {
+        SourceLocation::Files(path) => {
             Box::new(Files::open(path, board, &options.selection, Arc::clone(routes))?)
         }
-        Place::Server(server) if options.scans => Box::new(Scan::open(server, options, board)?),
-        Place::Server(server) => Box::new(Replica::open(
+        SourceLocation::Server(server) if options.scans => {
+            Box::new(Scan::open(server, options, board)?)
+        }
+        SourceLocation::Server(server) => Box::new(Replica::open(
             server,
             options,
             board,
@@ -101,7 +103,7 @@ fn open<'a>(
             (routes, is_shared),
         )?),
     };
-    if let (Place::Server(server), true) = (&options.source, options.follows) {
+    if let (SourceLocation::Server(server), true) = (&options.source, options.follows) {
         let copies_again = !options.scans && !source.holds_expiry();
         pause::check_rights(server, options.compared_max > 0 || is_shared || copies_again)?;
     }
@@ -111,7 +113,7 @@ fn open<'a>(
 /// Imports or checks the keys. `users` are written only after all checks have passed.
 fn keys(
     options: &Options,
-    board: &Arc<Board>,
+    board: &Arc<ImportState>,
     (target, users): (&mut Target, &Users),
     report: &mut Report,
 ) -> Outcome<()> {
@@ -177,13 +179,13 @@ fn keys(
     }
     survey.notes.extend(notes);
     let paused = board.paused_at.get().map(Instant::elapsed);
-    report.copied = Some(Copied { keys, compared, took: started.elapsed(), paused });
+    report.copied = Some(ImportSummary { keys, compared, took: started.elapsed(), paused });
     Ok(())
 }
 
 /// Takes over the root's chain of the unfinished import `run`.
 fn take_over(
-    (options, board): (&Options, &Board),
+    (options, board): (&Options, &ImportState),
     target: &mut Target,
     (run, status): (u64, &Status),
     source: &dyn Source,
@@ -194,7 +196,7 @@ fn take_over(
     *locked(&board.run) = Some(run);
     *locked(&board.spool) = Some(spool_of(options, run));
     routes.check_layout(&root.record)?;
-    let is_server = matches!(options.source, Place::Server(_));
+    let is_server = matches!(options.source, SourceLocation::Server(_));
     if routes.has_shards() && is_server && status.holds_expiry && !source.holds_expiry() {
         let why = "the cluster became sharded during the import, and can no longer replay this \
                  source's commands";
@@ -223,8 +225,8 @@ fn prepare(
     let mut keys = obstacles::in_place(options, target, status)?;
     // The advice differs for a file with commands, which is known only after reading the file.
     let may_have_commands = match &options.source {
-        Place::Files(path) => path.extension().is_none_or(|it| it != "rdb"),
-        Place::Server(_) => false,
+        SourceLocation::Files(path) => path.extension().is_none_or(|it| it != "rdb"),
+        SourceLocation::Server(_) => false,
     };
     if !may_have_commands {
         refuse(options, survey, keys.take())?;
@@ -272,7 +274,7 @@ fn judge_memory(
 
 /// Ends the unfinished import if there is one, and stores the first step of this one.
 fn begin(
-    (options, board): (&Options, &Board),
+    (options, board): (&Options, &ImportState),
     target: &mut Target,
     status: &Status,
     record: Record,
@@ -343,7 +345,7 @@ fn discard(target: &mut Target, old: &Record) -> Outcome<()> {
 /// that, and the notes of the cut-over.
 fn copy(
     options: &Options,
-    board: &Arc<Board>,
+    board: &Arc<ImportState>,
     source: &dyn Source,
     target: &Target,
     mut chains: Chains,
@@ -424,7 +426,7 @@ fn rewind(record: &mut Record, shards: &[Arc<Shard>]) {
 }
 
 /// Cleans up the source and the cluster after `halt`, and returns the error message.
-pub(crate) fn give_up(options: &Options, board: &Board, halt: &Halt) -> String {
+pub(crate) fn give_up(options: &Options, board: &ImportState, halt: &Halt) -> String {
     let mut lines = vec![halt.to_string()];
     lines.extend(pause::undo(board));
     let Some(run) = *locked(&board.run) else {
@@ -463,7 +465,7 @@ pub(crate) fn give_up(options: &Options, board: &Board, halt: &Halt) -> String {
     let status = target
         .and_then(|mut target| super::target::status(target.connection()?, &Route::default()));
     if status.map_or(options.follows, |status| status.holds_expiry) {
-        if matches!((&options.source, halt), (Place::Files(_), Halt::Spoiled(_))) {
+        if matches!((&options.source, halt), (SourceLocation::Files(_), Halt::Spoiled(_))) {
             lines.push(format!("If the cluster rejected a command, {}.", files::WITHOUT_COMMANDS));
         }
         lines.push(

@@ -72,14 +72,14 @@ use std::time::Duration;
 
 use quorate_client::halt::{Halt, Outcome};
 
-use self::board::{Board, Display};
+use self::board::{Display, ImportState};
 pub use self::etcd::{EtcdReport, coverage as etcd_coverage, run as from_etcd};
 pub use self::files::source_files;
 #[doc(hidden)]
 pub use self::fuzzing::check_append_only;
 pub use self::mapping::{Mapping, Selection};
 pub use self::omitted::coverage;
-pub use self::options::{Options, Place, UserOptions};
+pub use self::options::{Options, SourceLocation, UserOptions};
 pub use self::report::Report;
 pub use self::users::{acl_file_users, translate_user};
 
@@ -95,7 +95,7 @@ pub fn run(options: Options, is_stopped: &dyn Fn() -> bool) -> Outcome<Report> {
     let options = Arc::new(options);
     let cannot = |error| Halt::Failed(format!("can't listen for signals: {error}"));
     let (ends, ended) = mpsc::channel();
-    let board = Arc::new(Board::new(ends.clone()));
+    let board = Arc::new(ImportState::new(ends.clone()));
     if options.follows {
         pause::listen_for_cut_over(&board).map_err(cannot)?;
     }

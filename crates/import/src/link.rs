@@ -15,7 +15,7 @@ use quorate_client::redis::connection::{Connection, Endpoint, SILENCE_MAX, encod
 use quorate_client::redis::transfer::{Transfer, skip_newlines};
 use quorate_resp::Value;
 
-use super::board::{Board, Retries, Shard, locked};
+use super::board::{ImportState, Retries, Shard, locked};
 use super::spool::{Spool, unwritable};
 
 const ACK_EVERY: Duration = Duration::from_secs(1);
@@ -61,7 +61,7 @@ impl Link {
 
     /// Fetches a snapshot into the spool. Returns the snapshot's replication offset, and the
     /// connection on which the subsequent commands arrive.
-    pub(crate) fn fetch(&self, board: &Board, follows: bool) -> Outcome<(u64, Connection)> {
+    pub(crate) fn fetch(&self, board: &ImportState, follows: bool) -> Outcome<(u64, Connection)> {
         // Allow few attempts, because each one makes the server fork.
         const ATTEMPTS: usize = 3;
         let mut attempt = 0;
@@ -84,7 +84,12 @@ impl Link {
         }
     }
 
-    fn receive_snapshot(&self, from: &mut Connection, board: &Board, offset: u64) -> Outcome<()> {
+    fn receive_snapshot(
+        &self,
+        from: &mut Connection,
+        board: &ImportState,
+        offset: u64,
+    ) -> Outcome<()> {
         let mut transfer = Transfer::begin(from)?;
         let path = self.spool.unfinished_snapshot();
         let unwritable = |error| unwritable(&path, &error);

@@ -8,7 +8,7 @@ use crate::mapping::Selection;
 
 /// The location of the source data.
 #[derive(Debug)]
-pub enum Place {
+pub enum SourceLocation {
     /// An RDB file, a directory of append-only files, or a file with users.
     Files(PathBuf),
     /// A running server.
@@ -31,7 +31,7 @@ pub struct UserOptions {
 #[expect(clippy::struct_excessive_bools, reason = "they are the switches of the command line")]
 #[expect(missing_docs, reason = "the help of each flag says what it does")]
 pub struct Options {
-    pub source: Place,
+    pub source: SourceLocation,
     pub is_etcd: bool,
     pub cluster: Endpoint,
     pub addrs: Vec<String>,

@@ -14,7 +14,7 @@ use quorate_resp::Value;
 use rustix::termios;
 use tokio::signal::unix::{SignalKind, signal};
 
-use super::board::{Board, Shard, locked};
+use super::board::{ImportState, Shard, locked};
 use super::options::Options;
 use super::servers::{has_sentinels, primary_of_any, replicas_in};
 
@@ -25,7 +25,7 @@ const STALL_MAX: Duration = Duration::from_secs(30);
 const POLL: Duration = Duration::from_millis(5);
 
 /// Installs a handler that treats SIGUSR1 as a request for the cut-over.
-pub(crate) fn listen_for_cut_over(board: &Arc<Board>) -> io::Result<()> {
+pub(crate) fn listen_for_cut_over(board: &Arc<ImportState>) -> io::Result<()> {
     let executor = Executor::new()?;
     let mut signal = executor.run(async { signal(SignalKind::user_defined1()) })?;
     let asked = Arc::clone(board);
@@ -73,7 +73,7 @@ pub(crate) fn await_offset(shard: &Shard, offset: u64) -> Outcome<()> {
 }
 
 /// Waits until the import has caught up, and the user wants the cut-over.
-pub(crate) fn await_cut_over(options: &Options, board: &Arc<Board>, shards: &[Arc<Shard>]) {
+pub(crate) fn await_cut_over(options: &Options, board: &Arc<ImportState>, shards: &[Arc<Shard>]) {
     // The second call covers the changes that arrived during the first.
     catch_up(shards);
     catch_up(shards);
@@ -149,7 +149,7 @@ pub(crate) struct Pause {
 
 impl Pause {
     /// Finds the primary of `servers`, and pauses its writes.
-    pub(crate) fn begin(board: &Board, servers: &[Endpoint]) -> Outcome<Self> {
+    pub(crate) fn begin(board: &ImportState, servers: &[Endpoint]) -> Outcome<Self> {
         let (primary, mut connection) = primary_of_any(servers)?;
         let addr = &primary.addr;
         let mut notes = Vec::from_iter(pause(board, &primary, &mut connection)?.err().map(|why| {
@@ -212,7 +212,7 @@ impl Pause {
     /// Also pauses the replicas if sentinels monitor the primary. The pause blocks the sentinels'
     /// PUBLISH and the PING behind it, so they consider the primary down and would fail over to a
     /// replica. A paused replica applies nothing, so the import must already have the last write.
-    pub(crate) fn extend(&mut self, board: &Board) -> Outcome<()> {
+    pub(crate) fn extend(&mut self, board: &ImportState) -> Outcome<()> {
         let replicas = replicas_in(&self.info);
         if replicas.is_empty() || !self.is_certain() {
             return Ok(());
@@ -243,7 +243,7 @@ impl Pause {
 
 /// Pauses writes on `server` through `connection`. The inner error means that the server refused.
 fn pause(
-    board: &Board,
+    board: &ImportState,
     server: &Endpoint,
     connection: &mut Connection,
 ) -> Outcome<Result<(), String>> {
@@ -261,7 +261,7 @@ fn pause(
 }
 
 /// What the user must know after a cut-over.
-pub(crate) fn notes(board: &Board, pauses: Vec<Pause>) -> Vec<String> {
+pub(crate) fn notes(board: &ImportState, pauses: Vec<Pause>) -> Vec<String> {
     let paused = locked(&board.paused);
     let addrs: Vec<_> = paused.iter().flatten().map(|server| server.addr.as_str()).collect();
     let paused = (!addrs.is_empty()).then(|| {
@@ -276,7 +276,7 @@ pub(crate) fn notes(board: &Board, pauses: Vec<Pause>) -> Vec<String> {
 }
 
 /// Unpauses the source after a failed cut-over, and returns the messages for the user.
-pub(crate) fn undo(board: &Board) -> Vec<String> {
+pub(crate) fn undo(board: &ImportState) -> Vec<String> {
     let unpause = |server: Endpoint| match server
         .connect()
         .and_then(|mut it| it.demand(&["CLIENT", "UNPAUSE"]))

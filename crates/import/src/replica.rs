@@ -11,14 +11,14 @@ use quorate_client::halt::{Halt, Outcome};
 use quorate_client::progress::{Unit, say};
 use quorate_client::redis::connection::{Connection, Endpoint};
 
-use super::again::{self, Inexact};
+use super::again::{self, InexactKeys};
 use super::blocks::Blocks;
-use super::board::{Board, Shard, locked};
-use super::changed::Changed;
+use super::board::{ImportState, Shard, locked};
+use super::changed::ChangedKeys;
 use super::commands::{self, Command, Commands, Origin};
 use super::compare::Comparison;
 use super::dumps::Dumps;
-use super::files::{Part, failed};
+use super::files::{InputFile, failed};
 use super::link::Link;
 use super::options::Options;
 use super::pause::{self, Pause};
@@ -38,7 +38,7 @@ const BUFFER_BYTES: usize = 64 * 1024;
 
 pub(crate) struct Replica<'a> {
     options: &'a Options,
-    board: &'a Arc<Board>,
+    board: &'a Arc<ImportState>,
     addr: String,
     /// Commands are not replayed, and only name the keys that are copied again.
     copies_again: bool,
@@ -48,7 +48,7 @@ pub(crate) struct Replica<'a> {
     shards: Vec<Arc<Shard>>,
     spools: Vec<Arc<Spool>>,
     /// Each shard's snapshot and its replication offset, until the snapshot is no longer needed.
-    snapshots: Vec<Mutex<Option<(u64, Part)>>>,
+    snapshots: Vec<Mutex<Option<(u64, InputFile)>>>,
     /// The primary of each shard, as found by the cut-over.
     primaries: Mutex<Vec<Endpoint>>,
     unverified: Arc<Unverified>,
@@ -60,7 +60,7 @@ impl<'a> Replica<'a> {
     pub(crate) fn open(
         server: &Endpoint,
         options: &'a Options,
-        board: &'a Arc<Board>,
+        board: &'a Arc<ImportState>,
         spool_dir: &Path,
         (routes, is_shared): (&Routes, bool),
     ) -> Outcome<Self> {
@@ -101,7 +101,7 @@ impl<'a> Replica<'a> {
     }
 
     /// Fetches a shard's snapshot if it is needed, and starts spooling the shard's commands.
-    fn connect(&self, at: usize, record: &Record) -> Outcome<Option<(u64, Part)>> {
+    fn connect(&self, at: usize, record: &Record) -> Outcome<Option<(u64, InputFile)>> {
         let mut link = self.link(at)?;
         let (id, position) = record.position(&link.shard.name);
         id.clone_into(&mut locked(&link.shard.id));
@@ -125,7 +125,7 @@ impl<'a> Replica<'a> {
                        --spool-dir as before, or pass --restart";
             return Err(failed(&path, why));
         }
-        let snapshot = has_snapshot.then(|| Part::open(&path)).transpose()?;
+        let snapshot = has_snapshot.then(|| InputFile::open(&path)).transpose()?;
         if self.follows() {
             let end = link.spool.recover(offset, connection.is_none());
             link.shard.received.store(end.map_err(|error| failed(&path, error))?, SeqCst);
@@ -136,7 +136,7 @@ impl<'a> Replica<'a> {
     }
 
     fn begin(&self, what: &'static str) {
-        let bytes = |one: &Mutex<Option<(u64, Part)>>| locked(one).as_ref().map(|it| it.1.end);
+        let bytes = |one: &Mutex<Option<(u64, InputFile)>>| locked(one).as_ref().map(|it| it.1.end);
         self.board.begin(what, Unit::Bytes, self.snapshots.iter().filter_map(bytes).sum());
     }
 
@@ -154,7 +154,7 @@ impl<'a> Replica<'a> {
     }
 
     /// Recopies the data of a paused shard that replaying its commands may not have reproduced.
-    fn copy_again(&self, at: usize, mut inexact: Inexact, blocks: &mut Blocks) -> Outcome<()> {
+    fn copy_again(&self, at: usize, mut inexact: InexactKeys, blocks: &mut Blocks) -> Outcome<()> {
         if self.options.compared_max == 0 {
             return Ok(());
         }
@@ -183,11 +183,11 @@ impl<'a> Replica<'a> {
     }
 
     /// Prepares to copy the keys that the commands of a shard change after `position`.
-    fn changed(&self, at: usize, position: Position) -> Outcome<Changed<'_>> {
+    fn changed(&self, at: usize, position: Position) -> Outcome<ChangedKeys<'_>> {
         self.has_stopped_replay.fetch_or(matches!(position, Position::Changes { .. }), SeqCst);
         let server = self.servers.firsts().nth(at).ok_or(Halt::Elsewhere)?;
         let selection = &self.options.selection;
-        Ok(Changed::new(Dumps::open(server, selection)?, selection, position))
+        Ok(ChangedKeys::new(Dumps::open(server, selection)?, selection, position))
     }
 
     /// Replays `command`, or returns why its keys must be copied instead.
@@ -235,7 +235,7 @@ impl<'a> Replica<'a> {
         if let Some((_, part)) = self.snapshots.get(at).and_then(|it| locked(it).take()) {
             std::fs::remove_file(&part.path).map_err(|error| failed(&part.path, error))?;
         }
-        let (mut inexact, selection) = (Inexact::default(), &self.options.selection);
+        let (mut inexact, selection) = (InexactKeys::default(), &self.options.selection);
         let replays = !self.copies_again && matches!(from, Position::Commands { .. });
         let mut changed = (!replays).then(|| self.changed(at, from)).transpose()?;
         shard.can_rewind.store(replays, SeqCst);

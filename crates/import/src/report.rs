@@ -16,7 +16,7 @@ pub struct Report {
     /// The free memory below the cluster's memory limit, if it has one.
     pub(crate) free_bytes: Option<u64>,
     /// `None` after `--check`.
-    pub(crate) copied: Option<Copied>,
+    pub(crate) copied: Option<ImportSummary>,
     /// The number of users that are or would be copied, or `None` if users were not requested.
     pub(crate) users: Option<u64>,
     /// Only users were asked for.
@@ -25,7 +25,7 @@ pub struct Report {
 
 /// The result of an import.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Copied {
+pub(crate) struct ImportSummary {
     /// The number of keys in the import's destination.
     pub(crate) keys: u64,
     pub(crate) compared: u64,
@@ -65,7 +65,7 @@ impl Report {
                 "problems": problems.listed,
                 "notes": notes,
             }),
-            Some(Copied { keys, compared, took, .. }) => json!({
+            Some(ImportSummary { keys, compared, took, .. }) => json!({
                 "keys": keys,
                 "compared": compared,
                 "skipped": self.skipped,
@@ -101,7 +101,7 @@ impl Report {
         self.users.map_or(Ok(()), |users| row("users", users.to_string()))?;
         if self.is_without_keys {
             row("problems", format!("{}{}", survey.problems.count, survey.problems.lines()))?;
-        } else if let Some(Copied { keys, compared, took, paused }) = self.copied {
+        } else if let Some(ImportSummary { keys, compared, took, paused }) = self.copied {
             row("keys", keys.to_string())?;
             row("compared", format!("{compared} keys, no difference"))?;
             row("took", format!("{:.1} s", took.as_secs_f64()))?;

@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering::SeqCst;
 
 use quorate_api::{Args, OwnedArgs};
 
-use super::commands::{Meaning, is, number};
+use super::commands::{CommandAction, is, number};
 use super::mapping::Selection;
 
 /// A script that emulates HPEXPIREAT with both XX and LT, which Valkey allows. No single Quorate
@@ -17,14 +17,14 @@ const SHORTEN: &str = "for at = 2, #ARGV do
 end";
 
 /// Returns the command that is sent to the cluster in place of `args`.
-pub(crate) fn of(args: Args<'_>, selection: &Selection) -> Meaning {
+pub(crate) fn of(args: Args<'_>, selection: &Selection) -> CommandAction {
     match args.at(0).to_ascii_uppercase().as_slice() {
         b"XADD" | b"XTRIM" => stream(args, selection),
         b"HPEXPIREAT" => field_deadlines(args),
         b"SET" => one_of_each(args, 3),
         b"MSETEX" => one_of_each(args, count(args.at(1)).saturating_mul(2).saturating_add(2)),
         b"HSETEX" => one_of_each(args, 2),
-        b"JSON.SET" => float_type_at(args).map_or(Meaning::Same, |at| {
+        b"JSON.SET" => float_type_at(args).map_or(CommandAction::Same, |at| {
             instead(args.iter_from(0).take(at).chain(args.iter_from(at + 2)))
         }),
         // The cluster may have had a library of that name before the import.
@@ -34,12 +34,12 @@ pub(crate) fn of(args: Args<'_>, selection: &Selection) -> Meaning {
         b"FUNCTION" if is(args.at(1), "RESTORE") && !is(args.at(3), "FLUSH") => {
             instead([args.at(0), args.at(1), args.at(2), b"REPLACE"])
         }
-        _ => Meaning::Same,
+        _ => CommandAction::Same,
     }
 }
 
-fn instead(words: impl IntoIterator<Item: AsRef<[u8]>>) -> Meaning {
-    Meaning::Instead(OwnedArgs::new(words))
+fn instead(words: impl IntoIterator<Item: AsRef<[u8]>>) -> CommandAction {
+    CommandAction::Instead(OwnedArgs::new(words))
 }
 
 /// Returns true if the rewritten command stores other numbers than the source has stored.
@@ -59,7 +59,7 @@ fn count(word: &[u8]) -> usize {
 
 /// Rewrites a command whose options begin at `from`. Of several expiry options, only the last is
 /// kept. Several conditions are all dropped, because they were satisfied at the source.
-fn one_of_each(args: Args<'_>, from: usize) -> Meaning {
+fn one_of_each(args: Args<'_>, from: usize) -> CommandAction {
     let (mut lifetimes, mut conditions, mut at) = (Vec::new(), Vec::new(), from);
     while let Some(word) = args.get(at) {
         let (kind, words) = match word.to_ascii_uppercase().as_slice() {
@@ -74,7 +74,7 @@ fn one_of_each(args: Args<'_>, from: usize) -> Meaning {
         at += words;
     }
     if lifetimes.len() < 2 && conditions.len() < 2 {
-        return Meaning::Same;
+        return CommandAction::Same;
     }
     let condition = conditions.pop().filter(|_| conditions.is_empty());
     let kept = [Some(0..from), condition, lifetimes.pop(), Some(at..args.len())];
@@ -82,9 +82,9 @@ fn one_of_each(args: Args<'_>, from: usize) -> Meaning {
 }
 
 /// Rewrites HPEXPIREAT to use at most one condition. Sources allow several, and repetitions.
-fn field_deadlines(args: Args<'_>) -> Meaning {
+fn field_deadlines(args: Args<'_>) -> CommandAction {
     let Some(at) = (3..args.len()).find(|at| is(args.at(*at), "FIELDS")) else {
-        return Meaning::Same;
+        return CommandAction::Same;
     };
     let end = count(args.at(at + 1)).saturating_add(at + 2).min(args.len());
     let conditions = Vec::from_iter((3..at).chain(end..args.len()).map(|at| args.at(at)));
@@ -98,7 +98,7 @@ fn field_deadlines(args: Args<'_>) -> Meaning {
         Some(one) if conditions.len() > 1 => {
             instead([args.at(0), key, ms, one.as_bytes()].into_iter().chain(words))
         }
-        _ => Meaning::Same,
+        _ => CommandAction::Same,
     }
 }
 
@@ -120,7 +120,7 @@ pub(crate) fn stream_options(args: Args<'_>) -> impl Iterator<Item = std::ops::R
 
 /// Removes the options of XADD or XTRIM that the cluster would reject. Redis replicates an
 /// approximate trim as an exact trim but keeps its LIMIT, which is an error from any other client.
-fn stream(args: Args<'_>, selection: &Selection) -> Meaning {
+fn stream(args: Args<'_>, selection: &Selection) -> CommandAction {
     let (mut kept, mut end, mut is_named) = (vec![0, 1], 2, false);
     for option in stream_options(args) {
         let name = args.at(option.start);
@@ -134,9 +134,9 @@ fn stream(args: Args<'_>, selection: &Selection) -> Meaning {
     }
     if is_named && args.at(end) == b"*" {
         // A duplicate IDMP request added no entry and got no ID, but Redis still replicates it.
-        return Meaning::Nothing;
+        return CommandAction::Nothing;
     } else if kept.len() == end {
-        return Meaning::Same;
+        return CommandAction::Same;
     }
     instead(kept.into_iter().chain(end..args.len()).map(|at| args.at(at)))
 }

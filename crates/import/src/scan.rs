@@ -13,7 +13,7 @@ use quorate_client::progress::Unit;
 use quorate_client::redis::connection::Endpoint;
 
 use super::blocks::Blocks;
-use super::board::{Board, Shard, locked};
+use super::board::{ImportState, Shard, locked};
 use super::compare::Comparison;
 use super::dumps::Dumps;
 use super::events::Events;
@@ -34,7 +34,7 @@ const REST_MAX: Duration = Duration::from_secs(10);
 
 pub(crate) struct Scan<'a> {
     options: &'a Options,
-    board: &'a Arc<Board>,
+    board: &'a Arc<ImportState>,
     addr: String,
     servers: Servers,
     shards: Vec<Arc<Shard>>,
@@ -48,7 +48,7 @@ impl<'a> Scan<'a> {
     pub(crate) fn open(
         server: &Endpoint,
         options: &'a Options,
-        board: &'a Arc<Board>,
+        board: &'a Arc<ImportState>,
     ) -> Outcome<Self> {
         let servers = Servers::discover(server)?;
         let shards = servers.shards.iter().map(|(name, _)| Shard::new(name)).collect();

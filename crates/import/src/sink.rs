@@ -150,9 +150,9 @@ pub(crate) fn dump(
 }
 
 /// A reader that adds the number of bytes read to a counter.
-pub(crate) struct Counted<'a, R>(pub(crate) R, pub(crate) &'a AtomicU64);
+pub(crate) struct CountingReader<'a, R>(pub(crate) R, pub(crate) &'a AtomicU64);
 
-impl<R: io::Read> io::Read for Counted<'_, R> {
+impl<R: io::Read> io::Read for CountingReader<'_, R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let bytes = self.0.read(buffer)?;
         self.1.fetch_add(bytes as u64, SeqCst);

@@ -18,14 +18,14 @@ use std::sync::{Condvar, Mutex, PoisonError};
 use quorate_client::halt::Outcome;
 use quorate_client::progress::say;
 
-use super::board::{Board, locked};
+use super::board::{ImportState, locked};
 use super::files::failed;
 
 const SEGMENT_BYTES: u64 = 64 * 1024 * 1024;
 const SEGMENT: &str = "commands-";
 
 /// Removes the spool of this import.
-pub(crate) fn remove(board: &Board) {
+pub(crate) fn remove(board: &ImportState) {
     locked(&board.spool).iter().for_each(|dir| remove_dir(dir));
 }
 

@@ -12,7 +12,7 @@ use quorate_rdb::{Key, Kind, Piece, Quoted, Rebuild, libraries};
 use quorate_resp::Value;
 use quorate_script::portable;
 
-use super::commands::{self, Meaning, is};
+use super::commands::{self, CommandAction, is};
 use super::mapping::Selection;
 use super::search_indexes::{self, NOT_COPIED};
 use super::sink::{Pieces, Sink};
@@ -82,14 +82,14 @@ impl Survey {
     pub(crate) fn command(
         &mut self,
         (db, args): (u64, Args<'_>),
-        meaning: &Meaning,
+        meaning: &CommandAction,
         selection: &Selection,
     ) -> Outcome<()> {
         self.commands += 1;
         // Use a separate survey, because later commands may remove what this command adds.
         let mut alone = Self::default();
         let is_function = |name| is(args.at(0), "FUNCTION") && is(args.at(1), name);
-        if matches!(meaning, Meaning::Restore) {
+        if matches!(meaning, CommandAction::Restore) {
             commands::restore(db, args, selection, &mut alone)?;
         } else if is_function("LOAD") {
             alone.library(args.at(args.len() - 1).to_vec())?;

@@ -11,7 +11,7 @@ use quorate_api::{Args, OwnedArgs, command};
 use quorate_client::halt::{Halt, Outcome};
 use quorate_rdb::Quoted;
 
-use super::commands::{self, Meaning, is, is_beyond, number};
+use super::commands::{self, CommandAction, is, is_beyond, number};
 use super::mapping::{Mapping, Selection};
 
 /// The commands that accept any number of keys, and treat each key independently.
@@ -47,7 +47,7 @@ pub(crate) fn index_command(args: Args<'_>) -> Option<&'static str> {
 }
 
 /// Skips a command on a search index, unless it deletes documents; `None` for other commands.
-fn of_indexes(args: Args<'_>) -> Outcome<Option<Meaning>> {
+fn of_indexes(args: Args<'_>) -> Outcome<Option<CommandAction>> {
     let option = args.at(2);
     let deletes_keys = match index_command(args) {
         None => return Ok(None),
@@ -59,17 +59,17 @@ fn of_indexes(args: Args<'_>) -> Outcome<Option<Meaning>> {
         let why = "search indexes are not copied, so the deleted keys are unknown";
         return Err(unfollowable(args, why));
     }
-    Ok(Some(Meaning::Nothing))
+    Ok(Some(CommandAction::Nothing))
 }
 
 /// Translates the command `args`, which ran in the source's `db`.
-pub(crate) fn of(db: u64, args: Args<'_>, selection: &Selection) -> Outcome<Meaning> {
+pub(crate) fn of(db: u64, args: Args<'_>, selection: &Selection) -> Outcome<CommandAction> {
     if let Some(meaning) = of_databases(db, args, selection)? {
         return Ok(meaning);
     }
     let mapping = &selection.mapping;
     if mapping.is_whole() && !selection.has_patterns() {
-        return Ok(Meaning::Same);
+        return Ok(CommandAction::Same);
     }
     let is_any = |names: &[&str]| names.iter().any(|name| is(args.at(0), name));
     let unfit = |why: &str| Halt::Unfit(format!("{}: {why}", commands::describe(db, args)));
@@ -82,7 +82,7 @@ pub(crate) fn of(db: u64, args: Args<'_>, selection: &Selection) -> Outcome<Mean
     let is_left_out = |key: &(u64, &[u8])| selection.leaves_out(*key);
     let (written, read) = (commands::written(db, args), commands::read(db, args));
     if !written.is_empty() && written.iter().all(is_left_out) {
-        return Ok(Meaning::Nothing);
+        return Ok(CommandAction::Nothing);
     }
     let some =
         "--db, --match or --skip excludes only some of its keys, so the command can't be replayed";
@@ -103,7 +103,7 @@ pub(crate) fn of(db: u64, args: Args<'_>, selection: &Selection) -> Outcome<Mean
         }
     }
     let renamed = renamed(part.as_ref().map_or(args, OwnedArgs::as_args), mapping);
-    Ok(renamed.or(part).map_or(Meaning::Same, Meaning::Instead))
+    Ok(renamed.or(part).map_or(CommandAction::Same, CommandAction::Instead))
 }
 
 /// Returns the failure for a command that can't be followed with any combination of flags.
@@ -118,34 +118,35 @@ pub(crate) fn of_databases(
     db: u64,
     args: Args<'_>,
     selection: &Selection,
-) -> Outcome<Option<Meaning>> {
+) -> Outcome<Option<CommandAction>> {
     let (name, mapping) = (args.at(0), &selection.mapping);
     // Keys in a database that Quorate does not have were never copied.
     let copied = |db| mapping.database(db).filter(|db| !is_beyond(*db));
     let meaning = if is(name, "FLUSHALL") {
         match mapping.databases.is_empty() {
-            true => Meaning::Same,
-            false => Meaning::Flush(mapping.databases.values().copied().collect()),
+            true => CommandAction::Same,
+            false => CommandAction::Flush(mapping.databases.values().copied().collect()),
         }
     } else if is(name, "FLUSHDB") {
-        copied(db).map_or(Meaning::Nothing, |db| Meaning::Flush(vec![db]))
+        copied(db).map_or(CommandAction::Nothing, |db| CommandAction::Flush(vec![db]))
     } else if is(name, "SWAPDB") {
         let mut both = commands::other_databases(args);
         match (both.next(), both.next()) {
             (Some(one), Some(other)) if one == other || copied(one).or(copied(other)).is_none() => {
-                Meaning::Nothing
+                CommandAction::Nothing
             }
             (Some(one), Some(other))
                 if mapping.database(one).and(mapping.database(other)).is_none() =>
             {
                 return Err(unfollowable(args, "--db selects only one of its two databases"));
             }
-            _ => renamed(args, mapping).map_or(Meaning::Same, Meaning::Instead),
+            _ => renamed(args, mapping).map_or(CommandAction::Same, CommandAction::Instead),
         }
     } else {
         return of_indexes(args);
     };
-    if !matches!(meaning, Meaning::Nothing) && (selection.merges || !mapping.has_whole_databases())
+    if !matches!(meaning, CommandAction::Nothing)
+        && (selection.merges || !mapping.has_whole_databases())
     {
         let why = "with --add-prefix, --match or --merge, the command would also affect the \
                  cluster's other keys";
@@ -228,7 +229,7 @@ mod tests {
     fn translated(db: u64, line: &str, mapping: &Mapping) -> String {
         let selection = Selection::new(mapping.clone(), vec!["tmp*".to_owned()], false);
         match of(db, OwnedArgs::new(line.split(' ')).as_args(), &selection) {
-            Ok(Meaning::Instead(other)) => {
+            Ok(CommandAction::Instead(other)) => {
                 String::from_utf8(Vec::from_iter(other.as_args().iter_from(0)).join(&b' ')).unwrap()
             }
             Ok(other) => format!("{other:?}"),
@@ -252,7 +253,9 @@ mod tests {
             names.find(|name| selection.leaves_out((0, name.as_bytes())) == is_omitted).unwrap()
         });
         let command = OwnedArgs::new(["SUNIONSTORE", &kept, &omitted]);
-        let Ok(Meaning::Instead(other)) = of(0, command.as_args(), &selection) else { panic!() };
+        let Ok(CommandAction::Instead(other)) = of(0, command.as_args(), &selection) else {
+            panic!()
+        };
         assert_eq!(Vec::from_iter(other.as_args().iter_from(0)), [b"DEL", kept.as_bytes()]);
     }
 

@@ -17,12 +17,12 @@ use quorate_resp::Value;
 
 pub use self::file::acl_file_users;
 use self::rules::Translated;
-use super::options::{Options, Place, UserOptions};
+use super::options::{Options, SourceLocation, UserOptions};
 use super::survey::Survey;
 use super::target::Target;
 
 /// The ACL rules of each user, by user name.
-type Listed = BTreeMap<Vec<u8>, Vec<Vec<u8>>>;
+type RulesByUser = BTreeMap<Vec<u8>, Vec<Vec<u8>>>;
 
 /// The plan of which users to write to the cluster.
 #[derive(Default)]
@@ -30,7 +30,7 @@ pub(crate) struct Users {
     /// The number of the source's users that the cluster will have afterwards.
     pub(crate) count: u64,
     /// The rules of the users that must be created or replaced, by user name.
-    changes: Listed,
+    changes: RulesByUser,
 }
 
 /// Converts the ACL rules of the Redis user `name`. Also returns the rules that were left out,
@@ -43,7 +43,7 @@ pub fn translate_user(name: &[u8], words: &[Vec<u8>]) -> Result<(User, Vec<Strin
     Ok((translated.user, translated.unknown))
 }
 
-fn listed(connection: &mut Connection) -> Outcome<Listed> {
+fn listed(connection: &mut Connection) -> Outcome<RulesByUser> {
     let user = |line: &Value| {
         let Value::Bulk(line) = line else { return None };
         let mut words = line.split(|byte| *byte == b' ').skip(1).map(Vec::from);
@@ -55,16 +55,18 @@ fn listed(connection: &mut Connection) -> Outcome<Listed> {
     items(&lines).iter().map(user).collect::<Option<_>>().ok_or_else(strange)
 }
 
-fn of_source(source: &Place, notes: &mut Vec<String>) -> Outcome<Listed> {
+fn of_source(source: &SourceLocation, notes: &mut Vec<String>) -> Outcome<RulesByUser> {
     match source {
-        Place::Files(path) => file::read(path, notes),
-        Place::Server(server) => listed(&mut server.connect()?).map_err(|halt| match halt {
-            Halt::Failed(why) => Halt::Failed(format!(
-                "{why}; log in as a user with the +acl|list permission, or import the server's \
+        SourceLocation::Files(path) => file::read(path, notes),
+        SourceLocation::Server(server) => {
+            listed(&mut server.connect()?).map_err(|halt| match halt {
+                Halt::Failed(why) => Halt::Failed(format!(
+                    "{why}; log in as a user with the +acl|list permission, or import the server's \
                  ACL file: `quorate import users.acl --users`"
-            )),
-            other => other,
-        }),
+                )),
+                other => other,
+            })
+        }
     }
 }
 
@@ -167,7 +169,7 @@ impl Users {
 
 /// Returns a note if the user `default` differs between the source and the cluster. That user is
 /// never copied, because the cluster's tools and other clients log in with it.
-fn of_default(source: Option<&[Vec<u8>]>, existing: &Listed) -> Option<String> {
+fn of_default(source: Option<&[Vec<u8>]>, existing: &RulesByUser) -> Option<String> {
     let cluster = existing.get(DEFAULT_USER)?;
     let source = rules::translate(DEFAULT_USER, source?, &super::Mapping::default());
     if source.is_ok_and(|it| it.user.text() == cluster.join(&b' ')) {

@@ -19,7 +19,7 @@ use quorate_client::halt::Outcome;
 use quorate_client::progress::Unit;
 use quorate_client::redis::connection::Endpoint;
 
-use super::board::{Board, COMPARED};
+use super::board::{COMPARED, ImportState};
 use super::compare::{CLOCKS_MS, Comparison};
 use super::dumps::{self, Dumps};
 use super::events::Keys;
@@ -40,7 +40,7 @@ type Sizes = BTreeMap<u64, u64>;
 
 /// What to do if the key counts can't rule out that the cluster has additional keys.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Extras {
+enum ExtraKeyPolicy {
     /// Look up the cluster's keys at the source.
     Search,
     /// Do nothing, because an earlier scan has already searched for additional keys.
@@ -50,7 +50,7 @@ enum Extras {
 pub(crate) struct Verifier<'a> {
     source: &'a dyn Source,
     options: &'a Options,
-    board: &'a Board,
+    board: &'a ImportState,
     /// One reader for each shard of the source.
     shards: Vec<Dumps<'a>>,
 }
@@ -60,7 +60,7 @@ impl<'a> Verifier<'a> {
     pub(crate) fn open(
         (source, servers): (&'a dyn Source, &'a [Endpoint]),
         options: &'a Options,
-        board: &'a Board,
+        board: &'a ImportState,
     ) -> Outcome<Self> {
         let open = |server| Dumps::open(server, &options.selection);
         Ok(Self {
@@ -145,7 +145,7 @@ impl<'a> Verifier<'a> {
             dumps.libraries(comparison)?;
             dumps.scan([0, 0], self.board, comparison)?;
         }
-        self.compare_counts(sizes, Extras::Search, comparison)
+        self.compare_counts(sizes, ExtraKeyPolicy::Search, comparison)
     }
 
     /// Compares the `keys` that [`Verifier::before_pause`] has left, after it returned `scanned`.
@@ -160,7 +160,7 @@ impl<'a> Verifier<'a> {
         comparison.total = Some(if covers_all { sizes.values().sum() } else { scanned });
         self.shards.iter_mut().try_for_each(|dumps| dumps.libraries(comparison).map(drop))?;
         self.compare_keys(keys, comparison)?;
-        self.compare_counts(sizes, Extras::Known, comparison)
+        self.compare_counts(sizes, ExtraKeyPolicy::Known, comparison)
     }
 
     /// Compares `keys`, each of which may be on any shard or on none.
@@ -196,7 +196,7 @@ impl<'a> Verifier<'a> {
     fn compare_counts(
         &mut self,
         mut sizes: Sizes,
-        extras: Extras,
+        extras: ExtraKeyPolicy,
         comparison: &mut Comparison,
     ) -> Outcome<()> {
         let (selection, mapping) = (&self.options.selection, &self.options.selection.mapping);
@@ -215,7 +215,7 @@ impl<'a> Verifier<'a> {
                         missing keys";
             comparison.notes.push(note.to_owned());
         }
-        let searches = extras == Extras::Search && comparison.wants_keys();
+        let searches = extras == ExtraKeyPolicy::Search && comparison.wants_keys();
         for (db, size) in sizes.into_iter().filter(|_| !selection.merges) {
             let Some(to) = mapping.database(db) else { continue };
             let found = found.get(&to).copied().unwrap_or(0);

@@ -17,7 +17,7 @@ use quorate_client::halt::Halt;
 use quorate_client::progress::say;
 use quorate_client::redis::connection::Endpoint;
 use quorate_env::mux::Protocol;
-use quorate_import::{Mapping, Options, Place, Selection, UserOptions};
+use quorate_import::{Mapping, Options, Selection, SourceLocation, UserOptions};
 
 pub(crate) use self::backup::coverage as backup_coverage;
 use self::temporary_node::TemporaryNode;
@@ -94,7 +94,7 @@ fn import(
     out: &mut dyn Write,
 ) -> Result<(), Failure> {
     let is_stopped = || stop.is_asked();
-    if let (Place::Server(etcd), true) = (&options.source, options.is_etcd) {
+    if let (SourceLocation::Server(etcd), true) = (&options.source, options.is_etcd) {
         let report = quorate_import::from_etcd(&options, etcd, &is_stopped)?;
         output::show(&report.facts, as_json, out)?;
         if report.lacks_writes {
@@ -177,8 +177,8 @@ fn options(layers: &Layers) -> Result<Options, Failure> {
     }
     let has_keys = users.as_ref().is_none_or(|it| !it.are_alone);
     let source = match &url {
-        None => Place::Files(file(text("source"), users.is_some())?),
-        Some(url) => Place::Server(server(layers, url)?),
+        None => SourceLocation::Files(file(text("source"), users.is_some())?),
+        Some(url) => SourceLocation::Server(server(layers, url)?),
     };
     let has_all_databases = has_keys && mapping.databases.is_empty();
     url.iter().flat_map(|url| notes(url, has_all_databases)).for_each(|note| say(&note));

@@ -11,7 +11,7 @@ use std::process::Command;
 
 use quorate::ServerConfig;
 use quorate_api::{EvictionPolicy, Status};
-use quorate_import::{Options, Place, Report, Selection};
+use quorate_import::{Options, Report, Selection, SourceLocation};
 
 use super::data_files::{DataFiles, at, sync_dir};
 use super::known_files::KnownFiles;
@@ -151,7 +151,7 @@ impl Job<'_> {
         }
         let node = TemporaryNode::start(self.config.clone(), self.dir)?;
         let options = Options {
-            source: Place::Files(self.source.to_owned()),
+            source: SourceLocation::Files(self.source.to_owned()),
             is_etcd: false,
             cluster: node.cluster.clone(),
             addrs: node.addrs.clone(),

@@ -138,14 +138,14 @@ fn watch(connection: &mut Connection, db: &str, key: &[u8]) -> Outcome<bool> {
 }
 
 /// A small key whose commands are queued for the next block.
-struct Whole {
+struct QueuedKey {
     name: Vec<u8>,
     commands: Commands,
     /// The index of the command whose reply shows whether the key was written.
     deciding: usize,
 }
 
-pub(super) struct Restoring {
+pub(super) struct RestoreSink {
     target: Target,
     pub(super) clock: Clock,
     replaces: bool,
@@ -154,7 +154,7 @@ pub(super) struct Restoring {
     run: u64,
     /// The database of the keys that are being written.
     db: u64,
-    waiting: Vec<Whole>,
+    waiting: Vec<QueuedKey>,
     /// The total arguments and bytes of the `waiting` keys.
     waiting_size: [usize; 2],
     pub(super) restored: u64,
@@ -164,7 +164,7 @@ pub(super) struct Restoring {
     pub(super) expired: u64,
 }
 
-impl Restoring {
+impl RestoreSink {
     pub(super) fn begin(mut target: Target, mode: Mode) -> Outcome<Self> {
         let routes = target.routes();
         if let Some(run) = earlier_run(&mut target)? {
@@ -343,7 +343,7 @@ impl Restoring {
         }
         let [args, bytes] = self.waiting_size;
         self.waiting_size = [args + commands.args, bytes + commands.bytes.len()];
-        self.waiting.push(Whole { name: key.name.clone(), commands, deciding });
+        self.waiting.push(QueuedKey { name: key.name.clone(), commands, deciding });
         Ok(())
     }
 
@@ -379,7 +379,7 @@ impl Restoring {
     }
 }
 
-impl Sink for Restoring {
+impl Sink for RestoreSink {
     fn key(&mut self, key: &Key, pieces: Pieces<'_>) -> Outcome<()> {
         if key.db != self.db {
             self.flush()?;

@@ -18,7 +18,7 @@ const ROOT: &str = "root";
 
 /// The users and roles that were copied or, with `--check`, would be copied.
 #[derive(Default)]
-pub(super) struct Copied {
+pub(super) struct CopiedUsers {
     pub(super) users: usize,
     pub(super) roles: usize,
     /// True if a user, a role or a grant is missing.
@@ -28,12 +28,12 @@ pub(super) struct Copied {
 }
 
 /// Users with their roles, and roles with their permissions.
-type Found = (BTreeMap<String, Vec<String>>, BTreeMap<String, Vec<Permission>>);
+type UsersAndRoles = (BTreeMap<String, Vec<String>>, BTreeMap<String, Vec<Permission>>);
 
 /// Copies the roles and users. The keys are already imported, so a failure is only recorded in the
 /// result, and discards nothing.
-pub(super) fn copy(source: &mut Source<'_>, cluster: Option<Endpoint>) -> Copied {
-    let mut copied = Copied::default();
+pub(super) fn copy(source: &mut Source<'_>, cluster: Option<Endpoint>) -> CopiedUsers {
+    let mut copied = CopiedUsers::default();
     let outcome = match (read(source), cluster) {
         (Err(status), _) => {
             Err(format!("listing them in etcd failed ({status}); log in to etcd as root"))
@@ -82,8 +82,8 @@ fn permissions(etcd: &mut Source<'_>, role: &str) -> Result<Vec<Permission>, Sta
     Ok(all)
 }
 
-fn read(source: &mut Source<'_>) -> Result<Found, Status> {
-    let (mut users, mut roles) = Found::default();
+fn read(source: &mut Source<'_>) -> Result<UsersAndRoles, Status> {
+    let (mut users, mut roles) = UsersAndRoles::default();
     for name in source.ask::<UsersResponse>(Method::UserList, &Empty {})?.users {
         let held: RolesResponse =
             source.ask(Method::UserGet, &NameRequest { name: name.clone() })?;
@@ -95,8 +95,12 @@ fn read(source: &mut Source<'_>) -> Result<Found, Status> {
     Ok((users, roles))
 }
 
-impl Copied {
-    fn write(&mut self, target: &mut Source<'_>, (users, roles): Found) -> Result<(), Status> {
+impl CopiedUsers {
+    fn write(
+        &mut self,
+        target: &mut Source<'_>,
+        (users, roles): UsersAndRoles,
+    ) -> Result<(), Status> {
         let mut usable = vec![ROOT.to_owned()];
         for (name, wanted) in roles {
             if self.note(format!("the role {name}"), add_role(target, &name, wanted))? {

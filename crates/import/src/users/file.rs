@@ -9,7 +9,7 @@ use quorate_client::halt::Outcome;
 use quorate_client::shown;
 use quorate_rdb::Quoted;
 
-use super::Listed;
+use super::RulesByUser;
 use crate::commands::is;
 use crate::files::failed;
 
@@ -28,7 +28,7 @@ enum Kind {
     Conf,
 }
 
-pub(super) fn read(path: &Path, notes: &mut Vec<String>) -> Outcome<Listed> {
+pub(super) fn read(path: &Path, notes: &mut Vec<String>) -> Outcome<RulesByUser> {
     if path.is_dir() {
         return Err(failed(path, NO_USERS));
     }
@@ -45,11 +45,11 @@ pub(super) fn read(path: &Path, notes: &mut Vec<String>) -> Outcome<Listed> {
 ///
 /// # Errors
 /// The contents are not an ACL file. The text contains no password.
-pub fn acl_file_users(bytes: &[u8]) -> Result<Listed, String> {
+pub fn acl_file_users(bytes: &[u8]) -> Result<RulesByUser, String> {
     parse_any(bytes, Kind::Acl, &mut Vec::new())
 }
 
-fn parse(bytes: &[u8], kind: Kind, notes: &mut Vec<String>) -> Result<Listed, String> {
+fn parse(bytes: &[u8], kind: Kind, notes: &mut Vec<String>) -> Result<RulesByUser, String> {
     if [&b"REDIS0"[..], b"VALKEY0", b"*"].iter().any(|head| bytes.starts_with(head)) {
         return Err(NO_USERS.to_owned());
     }
@@ -58,14 +58,14 @@ fn parse(bytes: &[u8], kind: Kind, notes: &mut Vec<String>) -> Result<Listed, St
 }
 
 /// Like [`parse`], but accepts a file without users.
-fn parse_any(bytes: &[u8], kind: Kind, notes: &mut Vec<String>) -> Result<Listed, String> {
+fn parse_any(bytes: &[u8], kind: Kind, notes: &mut Vec<String>) -> Result<RulesByUser, String> {
     let bytes = bytes.strip_prefix(b"\xef\xbb\xbf").unwrap_or(bytes);
     if bytes.contains(&0) {
         return Err("the file is not UTF-8 text; if it is UTF-16, save it as UTF-8".to_owned());
     } else if bytes.len() as u64 > BYTES_MAX {
         return Err("the file is too large to be an ACL file or a redis.conf".to_owned());
     }
-    let (mut users, mut password, mut has_channels) = (Listed::new(), None, false);
+    let (mut users, mut password, mut has_channels) = (RulesByUser::new(), None, false);
     let end = if bytes.contains(&b'\n') { b'\n' } else { b'\r' };
     let lines = bytes.split(|byte| *byte == end).map(<[u8]>::trim_ascii).zip(1..);
     for (line, number) in lines.filter(|(line, _)| !matches!(line, [] | [b'#', ..])) {

@@ -11,7 +11,7 @@ use quorate_backup::archive::Target;
 use quorate_backup::s3::Location;
 use quorate_backup::{Destination as _, Directory, Keys, Name};
 use quorate_import::Selection;
-use quorate_import::backup::{Mode, Receiver, Tally};
+use quorate_import::backup::{Mode, Receiver, RestoreCounts};
 use quorate_offline::archive::Replay;
 use quorate_offline::backup::{self, BackupError, Header};
 use serde_json::Value;
@@ -164,7 +164,7 @@ fn write_replayed(
     Ok((place.to_string(), built.root.header))
 }
 
-fn notes(mut omitted: Omitted, tally: &Tally) -> Vec<String> {
+fn notes(mut omitted: Omitted, tally: &RestoreCounts) -> Vec<String> {
     omitted.libraries = tally.libraries;
     let left_out = omitted.notes();
     let none = "the backup contains no matching keys; `quorate backup list` shows the number of \
