@@ -10,7 +10,7 @@ use std::ops::ControlFlow;
 use quorate_api::backup::Export;
 use quorate_api::limits::DATABASES;
 use quorate_engine::{EngineError, Found, View};
-use quorate_rdb::{Fill, Key, NoForm, Outline, Target, Writer};
+use quorate_rdb::{Fill, Key, Outline, Target, Unsupported, Writer};
 
 use crate::keyspace::Keyspace;
 use crate::keyspace::code::StoredCode;
@@ -63,7 +63,7 @@ pub enum RdbError {
     /// The engine has failed.
     State(EngineError),
     /// The target server's format cannot represent a value.
-    NoForm(NoForm),
+    NoForm(Unsupported),
 }
 
 impl From<EngineError> for RdbError {

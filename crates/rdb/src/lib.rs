@@ -33,4 +33,4 @@ pub use piece::{
 pub use quorate_api::backup::Target;
 pub use read::{Dump, Item, Reader};
 pub use rebuild::Rebuild;
-pub use write::{GroupPart, Joiner, NoForm, Outline, Writer, dump};
+pub use write::{GroupPart, Joiner, Outline, Unsupported, Writer, dump};

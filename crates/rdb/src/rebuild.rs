@@ -49,7 +49,7 @@ impl<'a> Rebuild<'a> {
                 let name = command::spec(CommandId::RestorePiece).name.as_bytes();
                 let has_begun = std::mem::replace(&mut self.has_begun, true);
                 let mode: &[u8] = if has_begun { b"APPEND" } else { b"REPLACE" };
-                let mut line = Line::default();
+                let mut line = ArgBuffer::default();
                 let head = [name, self.key, deadline.unwrap_or(b"0"), mode];
                 head.iter().for_each(|word| line.put(word));
                 words::of(std::slice::from_ref(piece), &mut |word| line.put(word));
@@ -68,13 +68,13 @@ fn within(what: &'static str, bytes: usize, bytes_max: usize) -> Result<(), Caus
 
 /// A buffer for the arguments of a command that is being built.
 #[derive(Default)]
-struct Line {
+struct ArgBuffer {
     bytes: Vec<u8>,
     spans: Vec<Span>,
     longest: usize,
 }
 
-impl Line {
+impl ArgBuffer {
     fn put(&mut self, word: &[u8]) {
         let at = |bytes: &[u8]| u32::try_from(bytes.len()).unwrap_or(u32::MAX);
         let start = at(&self.bytes);

@@ -22,7 +22,7 @@ use crate::piece::{Piece, Quoted};
 /// The error for a key whose value the RDB format of the [`Target`] cannot represent.
 #[derive(Debug, thiserror::Error)]
 #[error("key {} of database {db} has {what}", Quoted(name))]
-pub struct NoForm {
+pub struct Unsupported {
     db: u64,
     name: Vec<u8>,
     what: &'static str,

@@ -68,7 +68,7 @@ enum State {
 }
 
 /// The result of reading one opcode or type byte.
-enum Found {
+enum ReadOutcome {
     Item(Item),
     Value(u8),
     Nothing,
@@ -116,11 +116,11 @@ impl<R: BufRead> Reader<R> {
                 (_, Some(cause)) => {
                     return Err(Error { is_passable: true, ..Error::at(self.offset(), cause) });
                 }
-                (Found::Item(item), None) => return Ok(Some(item)),
-                (Found::Value(form), None) => {
+                (ReadOutcome::Item(item), None) => return Ok(Some(item)),
+                (ReadOutcome::Value(form), None) => {
                     return self.key(form).map(|key| Some(Item::Key(key)));
                 }
-                (Found::Nothing, None) => {}
+                (ReadOutcome::Nothing, None) => {}
             }
         }
         Ok(None)
@@ -167,7 +167,7 @@ impl<R: BufRead> Reader<R> {
         Ok(Key { db: self.db, name, deadline_ms, kind })
     }
 
-    fn opcode(&mut self) -> Result<Found, Cause> {
+    fn opcode(&mut self) -> Result<ReadOutcome, Cause> {
         let input = &mut self.input;
         let is_redis = matches!(self.version, Version::Redis(_));
         match input.byte()? {
@@ -187,7 +187,7 @@ impl<R: BufRead> Reader<R> {
             opcode::SLOT_SIZES => input.skip_numbers(3)?,
             opcode::SIZES => {
                 let (keys, _with_deadlines) = (input.number()?, input.number()?);
-                return Ok(Found::Item(Item::Sizes { db: self.db, keys }));
+                return Ok(ReadOutcome::Item(Item::Sizes { db: self.db, keys }));
             }
             opcode::AUX => {
                 let (name, value) = (input.text()?, input.text()?);
@@ -195,11 +195,14 @@ impl<R: BufRead> Reader<R> {
                     let reason = String::from_utf8_lossy(&value).replace(char::is_control, " ");
                     return Err(Cause::BrokenOff(reason));
                 }
-                return Ok(Found::Item(Item::Aux { name, value }));
+                return Ok(ReadOutcome::Item(Item::Aux { name, value }));
             }
-            opcode::LIBRARY => return Ok(Found::Item(Item::Library(input.text()?))),
+            opcode::LIBRARY => return Ok(ReadOutcome::Item(Item::Library(input.text()?))),
             opcode::MODULE_DATA => {
-                return Ok(Found::Item(Item::ModuleData(foreign::module(input.number()?, input)?)));
+                return Ok(ReadOutcome::Item(Item::ModuleData(foreign::module(
+                    input.number()?,
+                    input,
+                )?)));
             }
             // The file has only some of that slot's keys, and does not identify them.
             opcode::KEY_META if !is_redis => {
@@ -209,14 +212,14 @@ impl<R: BufRead> Reader<R> {
             }
             opcode::KEY_META => {
                 foreign::key_metadata(input)?;
-                return Ok(Found::Item(Item::ModuleData("the metadata of a key".to_owned())));
+                return Ok(ReadOutcome::Item(Item::ModuleData("the metadata of a key".to_owned())));
             }
             // Report an unknown opcode here, because unlike a type byte it is not followed by a
             // key.
             unknown @ 0xe0.. => return Err(Cause::UnknownType(unknown)),
-            form => return Ok(Found::Value(form)),
+            form => return Ok(ReadOutcome::Value(form)),
         }
-        Ok(Found::Nothing)
+        Ok(ReadOutcome::Nothing)
     }
 
     fn end(&mut self) -> Result<(), Cause> {

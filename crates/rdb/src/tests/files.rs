@@ -7,7 +7,7 @@ use std::io::BufReader;
 use super::{field, hash, id, stream, words, zset};
 use crate::write::put_string;
 use crate::{
-    Cause, Counters, Entry, Error, Item, Key, NoForm, Outline, Piece, Reader, Target, Version,
+    Cause, Counters, Entry, Error, Item, Key, Outline, Piece, Reader, Target, Unsupported, Version,
     Writer,
 };
 
@@ -47,7 +47,7 @@ pub(super) fn read(file: &[u8]) -> Result<Contents, Error> {
     }
 }
 
-fn write(contents: &Contents, target: Target) -> Result<Vec<u8>, NoForm> {
+fn write(contents: &Contents, target: Target) -> Result<Vec<u8>, Unsupported> {
     let mut writer = Writer::new(target);
     writer.aux("name", "value");
     contents.libraries.iter().for_each(|code| writer.library(code));

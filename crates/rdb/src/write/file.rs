@@ -2,7 +2,7 @@
 
 use super::stream::{self, GroupPart};
 use super::value::{Encoder, Outline};
-use super::{NoForm, Target, put_number, put_string};
+use super::{Target, Unsupported, put_number, put_string};
 use crate::crc;
 use crate::format::{BROKEN_OFF, Version, opcode};
 use crate::piece::{Key, Piece};
@@ -48,9 +48,9 @@ impl Writer {
     ///
     /// # Errors
     /// The target's RDB format cannot represent the value.
-    pub fn key(&mut self, key: &Key, outline: Outline) -> Result<(), NoForm> {
+    pub fn key(&mut self, key: &Key, outline: Outline) -> Result<(), Unsupported> {
         if let Some(what) = outline.lacks_form(self.target) {
-            return Err(NoForm { db: key.db, name: key.name.clone(), what });
+            return Err(Unsupported { db: key.db, name: key.name.clone(), what });
         }
         if self.db.replace(key.db) != Some(key.db) {
             self.opcode(opcode::DATABASE);

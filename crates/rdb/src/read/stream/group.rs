@@ -27,12 +27,12 @@ pub(super) struct Groups {
     /// The ID of the stream's first entry.
     first: Option<Id>,
     left: u64,
-    open: Option<Open>,
+    open: Option<CurrentGroup>,
 }
 
 /// A group whose consumers are being read.
 #[derive(Debug)]
-struct Open {
+struct CurrentGroup {
     /// The group's metadata, without its consumers.
     group: Group,
     /// The pending entries in ID order, each with a flag that is true once its consumer was read.
@@ -93,7 +93,7 @@ impl Groups {
         Ok(Some(group))
     }
 
-    fn open_group(&self, input: &mut Input<impl BufRead>) -> Result<Open, Cause> {
+    fn open_group(&self, input: &mut Input<impl BufRead>) -> Result<CurrentGroup, Cause> {
         let (name, last) = (input.text()?, id(input)?);
         let read = if self.form >= form::STREAM_2 {
             known(input.number()?)
@@ -107,7 +107,7 @@ impl Groups {
                 .push((Pending { id, delivered_ms: input.u64()?, count: input.number()? }, false));
         }
         pending.sort_unstable_by_key(|(pending, _)| pending.id);
-        Ok(Open {
+        Ok(CurrentGroup {
             group: Group { name, last, read, consumers: Vec::new() },
             pending,
             consumers_left: input.number()?,
@@ -126,7 +126,7 @@ impl Groups {
     }
 }
 
-impl Open {
+impl CurrentGroup {
     /// Returns the next consumer, and the number of pending entry IDs that follow it.
     fn next_consumer(
         &mut self,
