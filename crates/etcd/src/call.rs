@@ -26,7 +26,7 @@ use crate::method::Method;
 use crate::peer::{Peer, Size};
 use crate::server::Server;
 use crate::status::{Code, Status};
-use crate::wire::{Format, Wire};
+use crate::wire::{CallTransport, Format};
 
 /// How long a command that was not applied is retried. This equals etcd's request timeout. etcd
 /// clients never retry writes, so without these retries they would see every election.
@@ -170,18 +170,18 @@ impl Call {
     }
 
     /// Receives and decodes the single request of the call.
-    pub(crate) async fn request<M: Message>(&self, wire: &dyn Wire) -> Result<M, Status> {
+    pub(crate) async fn request<M: Message>(&self, wire: &dyn CallTransport) -> Result<M, Status> {
         let (bytes, format) = (self.only_request(wire).await?, self.format);
         self.server.work(bytes.len() > LARGE_BYTES, move || format.decode(bytes)).await
     }
 
-    pub(crate) async fn txn_request(&self, wire: &dyn Wire) -> Result<TxnRequest, Status> {
+    pub(crate) async fn txn_request(&self, wire: &dyn CallTransport) -> Result<TxnRequest, Status> {
         let (bytes, format) = (self.only_request(wire).await?, self.format);
         let limits = self.server.txn_limits;
         self.server.work(bytes.len() > LARGE_BYTES, move || format.decode_txn(bytes, limits)).await
     }
 
-    async fn only_request(&self, wire: &dyn Wire) -> Result<Bytes, Status> {
+    async fn only_request(&self, wire: &dyn CallTransport) -> Result<Bytes, Status> {
         let request = poll_fn(|cx| wire.poll_receive(cx, self.request_bytes_max()));
         self.in_time(wire, request)
             .await?
@@ -192,7 +192,7 @@ impl Call {
     /// available immediately, and restarts after the request has waited for memory.
     pub(crate) async fn in_time<T>(
         &self,
-        wire: &dyn Wire,
+        wire: &dyn CallTransport,
         request: impl Future<Output = Result<T, Status>>,
     ) -> Result<T, Status> {
         let (mut request, mut overdue) = (pin!(request), None);
@@ -217,7 +217,11 @@ impl Call {
     }
 
     /// Queues a small response.
-    pub(crate) fn send(&self, wire: &dyn Wire, message: &impl Message) -> Result<(), Status> {
+    pub(crate) fn send(
+        &self,
+        wire: &dyn CallTransport,
+        message: &impl Message,
+    ) -> Result<(), Status> {
         wire.send(self.peer.hold(Size::Small, self.format.encode(message)))
     }
 

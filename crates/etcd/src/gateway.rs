@@ -20,12 +20,12 @@ use tokio::sync::{mpsc, oneshot};
 
 use crate::call::{Call, Metadata};
 use crate::method::Method;
-use crate::peer::{Held, Origin, Peer};
+use crate::peer::{Origin, Peer, QueuedResponse};
 use crate::server::Server;
-use crate::services::Needs;
-use crate::stats::Tally;
+use crate::services::HealthCriteria;
+use crate::stats::CallRecorder;
 use crate::status::{Code, Status};
-use crate::wire::{Format, Received, Wire};
+use crate::wire::{CallTransport, Format, Received};
 use crate::{ETCD_CLUSTER_VERSION, ETCD_VERSION, services};
 
 /// An HTTP response. The body is the first chunk and, for a stream, a channel with the other
@@ -82,7 +82,7 @@ pub async fn serve(
             return exchange.fail(Format::Json, &status).await;
         }
     };
-    let tally = Tally::begin(&server, method);
+    let tally = CallRecorder::begin(&server, method);
     let format = if method.is_streaming() { Format::JsonLines } else { Format::Json };
     let mut serving = Box::pin(async {
         let metadata = Metadata::of(&head.headers, METADATA);
@@ -132,11 +132,11 @@ struct Exchange<'a> {
     /// The channel for the response's head. It is consumed when the first response is sent.
     respond: RefCell<Option<(oneshot::Sender<Response>, mpsc::Receiver<Bytes>)>>,
     chunks: mpsc::Sender<Bytes>,
-    space: RefCell<Option<Space>>,
+    space: RefCell<Option<SendReady>>,
 }
 
 /// Resolves to true when another chunk can be sent, or to false if the client has disconnected.
-type Space = Pin<Box<dyn Future<Output = bool>>>;
+type SendReady = Pin<Box<dyn Future<Output = bool>>>;
 
 #[derive(Default)]
 struct Requests {
@@ -207,8 +207,10 @@ impl Exchange<'_> {
             (StatusCode::OK, all)
         } else {
             let lacks = |part| head.uri.query().unwrap_or_default().split('&').all(|it| it != part);
-            let needs =
-                Needs { leader: lacks("serializable=true"), space: lacks("exclude=NOSPACE") };
+            let needs = HealthCriteria {
+                leader: lacks("serializable=true"),
+                space: lacks("exclude=NOSPACE"),
+            };
             match services::health(self.server, needs).await {
                 Ok(()) => (StatusCode::OK, json!({ "health": "true", "reason": "" })),
                 Err(why) => {
@@ -220,7 +222,7 @@ impl Exchange<'_> {
     }
 }
 
-impl Wire for Exchange<'_> {
+impl CallTransport for Exchange<'_> {
     fn poll_receive(&self, _: &mut Context<'_>, _: usize) -> Poll<Received> {
         let Requests { body, method } = &mut *self.requests.borrow_mut();
         let Some(rest) = body.as_mut().filter(|_| method.is_some_and(Method::has_many_requests))
@@ -252,7 +254,7 @@ impl Wire for Exchange<'_> {
         Poll::Ready(if is_open { Ok(()) } else { Err(Status::CANCELLED) })
     }
 
-    fn send(&self, response: Held) -> Result<(), Status> {
+    fn send(&self, response: QueuedResponse) -> Result<(), Status> {
         let bytes = Bytes::from_owner(response);
         if self.respond.borrow().is_none() {
             return self.chunks.try_send(bytes).map_err(|_| Status::CANCELLED);

@@ -25,7 +25,7 @@ use quorate_env::Stream;
 
 use self::cork::Cork;
 use self::windows::{CONNECTION_WINDOW_BYTES, STREAM_WINDOW_BYTES, Windows};
-use crate::peer::{Held, Origin, Peer};
+use crate::peer::{Origin, Peer, QueuedResponse};
 use crate::server::Server;
 
 pub(crate) const CONTENT_TYPE: HeaderValue = HeaderValue::from_static("application/grpc");
@@ -51,7 +51,7 @@ const HANDSHAKE_TIME: Duration = Duration::from_secs(10);
 /// The time allowed to log in. A client that misses it gets the same time again to disconnect.
 const LOGIN_TIME: Duration = Duration::from_secs(30);
 
-type Connection = h2::server::Connection<Cork, Held>;
+type Connection = h2::server::Connection<Cork, QueuedResponse>;
 
 /// Serves gRPC on `stream` until the client closes it, or the server shuts down. Dropping the
 /// future closes the connection, but writes in progress may still take effect.
@@ -68,23 +68,23 @@ pub async fn serve(server: Rc<Server>, stream: Box<dyn Stream>) {
     let peer = Rc::new(Peer::new(Origin::of(&stream, server.buffers.account())));
     let cork = Cork::new(stream);
     let serving = async { serve_calls(&server, &peer, handshake(&server, &cork).await?).await };
-    let _open = Open::new(&server);
+    let _open = ConnectionGuard::new(&server);
     if let Err(error) = cork.sending(pin!(serving)).await {
         tracing::debug!(peer = peer.origin.addr, %error, "a gRPC connection has ended");
     }
 }
 
 /// A guard that counts a connection as open until it is dropped.
-struct Open<'a>(&'a Cell<usize>);
+struct ConnectionGuard<'a>(&'a Cell<usize>);
 
-impl<'a> Open<'a> {
+impl<'a> ConnectionGuard<'a> {
     fn new(server: &'a Server) -> Self {
         server.stats.connections.update(|open| open + 1);
         Self(&server.stats.connections)
     }
 }
 
-impl Drop for Open<'_> {
+impl Drop for ConnectionGuard<'_> {
     fn drop(&mut self) {
         self.0.update(|open| open - 1);
     }

@@ -193,30 +193,30 @@ impl Peer {
     }
 
     /// Counts the response `bytes` as unread until the result is dropped.
-    pub(crate) fn hold(&self, size: Size, bytes: Bytes) -> Held {
+    pub(crate) fn hold(&self, size: Size, bytes: Bytes) -> QueuedResponse {
         self.charge(&self.responses(size).backlog, bytes.len(), bytes)
     }
 
     /// Counts the encoded events in `bytes` as unread until the result is dropped.
-    pub(crate) fn hold_events(&self, bytes: Bytes) -> Held {
+    pub(crate) fn hold_events(&self, bytes: Bytes) -> QueuedResponse {
         self.charge(&self.events, bytes.len(), bytes)
     }
 
     /// Counts a response while it waits to be encoded.
-    pub(crate) fn reserve(&self, size: Size, bytes: usize) -> Held {
+    pub(crate) fn reserve(&self, size: Size, bytes: usize) -> QueuedResponse {
         self.charge(&self.responses(size).backlog, bytes, Bytes::new())
     }
 
     /// Counts events while they are being encoded.
-    pub(crate) fn reserve_for_events(&self, bytes: usize) -> Held {
+    pub(crate) fn reserve_for_events(&self, bytes: usize) -> QueuedResponse {
         self.charge(&self.events, bytes, Bytes::new())
     }
 
-    fn charge(&self, backlog: &Arc<Backlog>, counted: usize, bytes: Bytes) -> Held {
+    fn charge(&self, backlog: &Arc<Backlog>, counted: usize, bytes: Bytes) -> QueuedResponse {
         let (encoded, charge) = (bytes.len(), self.origin.account.charge(counted));
         backlog.bytes.fetch_add(counted, Relaxed);
         backlog.unread.fetch_add(encoded, Relaxed);
-        Held { bytes, encoded, charge, backlog: Arc::clone(backlog) }
+        QueuedResponse { bytes, encoded, charge, backlog: Arc::clone(backlog) }
     }
 }
 
@@ -229,7 +229,7 @@ async fn pause_while(server: &Server, is_full: impl Fn() -> bool) {
 }
 
 /// A queued response, whose memory stays charged to the connection until it is dropped.
-pub(crate) struct Held {
+pub(crate) struct QueuedResponse {
     bytes: Bytes,
     /// The initial length of `bytes`.
     encoded: usize,
@@ -237,27 +237,27 @@ pub(crate) struct Held {
     backlog: Arc<Backlog>,
 }
 
-impl Held {
+impl QueuedResponse {
     /// Returns the number of bytes charged for the response.
     pub(crate) fn counted(&self) -> usize {
         self.charge.bytes()
     }
 }
 
-impl Drop for Held {
+impl Drop for QueuedResponse {
     fn drop(&mut self) {
         self.backlog.bytes.fetch_sub(self.counted(), Relaxed);
         self.backlog.unread.fetch_sub(self.encoded, Relaxed);
     }
 }
 
-impl AsRef<[u8]> for Held {
+impl AsRef<[u8]> for QueuedResponse {
     fn as_ref(&self) -> &[u8] {
         &self.bytes
     }
 }
 
-impl Buf for Held {
+impl Buf for QueuedResponse {
     fn remaining(&self) -> usize {
         self.bytes.len()
     }

@@ -16,17 +16,17 @@ use quorate_api::versioned::Request;
 use quorate_api::{CommandId, Consistency, Error, ErrorCode, OwnedArgs, OwnedCall, Reply, command};
 
 use self::auth::{roles, users};
-pub(crate) use self::cluster::{Needs, health};
+pub(crate) use self::cluster::{HealthCriteria, health};
 use crate::call::{Call, LARGE_BYTES};
 use crate::messages::{Done, Message, ResponseHeader};
 use crate::method::Method;
 use crate::peer::Size;
 use crate::status::{Code, Status};
-use crate::wire::Wire;
+use crate::wire::CallTransport;
 
 /// Serves a call to completion. The futures of long-lived and rare calls are boxed, so that they do
 /// not enlarge the future of the frequent calls.
-pub(crate) async fn serve(call: &Call, wire: &dyn Wire) -> Result<(), Status> {
+pub(crate) async fn serve(call: &Call, wire: &dyn CallTransport) -> Result<(), Status> {
     // A client that leaves its responses unread must wait before it causes more.
     if !call.peer.has_space(Size::Small) {
         Box::pin(call.peer.await_call(&call.server)).await;
@@ -85,7 +85,7 @@ pub(crate) async fn serve(call: &Call, wire: &dyn Wire) -> Result<(), Status> {
 /// Executes `request`, and sends the message that `respond` builds from the result and a header
 /// without a revision.
 async fn answer<R: Request + 'static, M: Message>(
-    (call, wire): (&Call, &dyn Wire),
+    (call, wire): (&Call, &dyn CallTransport),
     request: R,
     consistency: Consistency,
     respond: fn(R::Response, ResponseHeader) -> M,
@@ -122,7 +122,7 @@ async fn execute_with_space(call: &Call, command: &OwnedCall) -> Result<Reply, S
 /// from the header and shared data.
 async fn send_report<M: Message>(
     call: &Call,
-    wire: &dyn Wire,
+    wire: &dyn CallTransport,
     weight: usize,
     make: impl FnOnce(Option<ResponseHeader>) -> M + Send + 'static,
 ) -> Result<(), Status> {
@@ -132,7 +132,7 @@ async fn send_report<M: Message>(
 }
 
 /// Sends a response that has only a header.
-fn done(call: &Call, wire: &dyn Wire) -> Result<(), Status> {
+fn done(call: &Call, wire: &dyn CallTransport) -> Result<(), Status> {
     call.send(wire, &Done { header: Some(call.server.header(call.server.revision())) })
 }
 
@@ -157,7 +157,7 @@ struct Response {
 /// encoded, both on a worker thread.
 async fn send<M: Message>(
     call: &Call,
-    wire: &dyn Wire,
+    wire: &dyn CallTransport,
     Response { weight, is_of_write }: Response,
     make: impl FnOnce() -> Result<M, Status> + Send + 'static,
 ) -> Result<(), Status> {

@@ -67,16 +67,16 @@ impl Stats {
     }
 }
 
-/// Records the statistics of one call. If it is dropped before [`Tally::end`], the call counts as
-/// cancelled.
-pub(crate) struct Tally<'a> {
+/// Records the statistics of one call. If it is dropped before [`CallRecorder::end`], the call
+/// counts as cancelled.
+pub(crate) struct CallRecorder<'a> {
     server: &'a Server,
     method: Method,
     began: Mono,
     code: Option<Code>,
 }
 
-impl<'a> Tally<'a> {
+impl<'a> CallRecorder<'a> {
     pub(crate) fn begin(server: &'a Server, method: Method) -> Self {
         server.stats.methods.get(method as usize).inspect(|it| it.begun.update(|all| all + 1));
         Self { server, method, began: server.env.clock.now(), code: Some(Code::Cancelled) }
@@ -87,7 +87,7 @@ impl<'a> Tally<'a> {
     }
 }
 
-impl Drop for Tally<'_> {
+impl Drop for CallRecorder<'_> {
     fn drop(&mut self) {
         let stats = &self.server.stats;
         self.code.into_iter().for_each(|code| count(&stats.failures, code as usize));

@@ -12,7 +12,7 @@ use quorate_api::versioned::{Refusal, TxnLimits};
 
 use crate::frame::framed;
 use crate::messages::{Message, TxnRequest};
-use crate::peer::Held;
+use crate::peer::QueuedResponse;
 use crate::status::Status;
 
 /// The maximum number of JSON fields and list elements per allowed transaction operation. Each
@@ -20,15 +20,15 @@ use crate::status::Status;
 const JSON_VALUES_PER_OP: usize = 16;
 
 /// The transport of one call's requests and responses. Several futures of one task share it.
-pub(crate) trait Wire {
+pub(crate) trait CallTransport {
     /// The next request, which may have `bytes_max` bytes; `None` after the last one.
     fn poll_receive(&self, cx: &mut Context<'_>, bytes_max: usize) -> Poll<Received>;
     /// Returns whether the next request waits for the node's memory, and not for the client.
     fn awaits_memory(&self) -> bool;
     /// Resolves when the client has read enough for another response.
     fn poll_ready(&self, cx: &mut Context<'_>) -> Poll<Result<(), Status>>;
-    /// Queues a response. A stream must call [`Wire::poll_ready`] before each.
-    fn send(&self, response: Held) -> Result<(), Status>;
+    /// Queues a response. A stream must call [`CallTransport::poll_ready`] before each.
+    fn send(&self, response: QueuedResponse) -> Result<(), Status>;
 }
 
 pub(crate) type Received = Result<Option<Bytes>, Status>;

@@ -18,12 +18,12 @@ use super::requests::Requests;
 use super::windows::Windows;
 use crate::call::{Call, Metadata};
 use crate::method::Method;
-use crate::peer::{Held, Peer, Size};
+use crate::peer::{Peer, QueuedResponse, Size};
 use crate::server::Server;
 use crate::services;
-use crate::stats::Tally;
+use crate::stats::CallRecorder;
 use crate::status::Status;
-use crate::wire::{Format, Received, Wire};
+use crate::wire::{CallTransport, Format, Received};
 
 const METADATA: [&str; 2] = ["token", "hasleader"];
 
@@ -33,7 +33,7 @@ pub(super) async fn serve(
     peer: &Rc<Peer>,
     windows: &Windows,
     request: Request<RecvStream>,
-    mut respond: SendResponse<Held>,
+    mut respond: SendResponse<QueuedResponse>,
 ) {
     let (head, body) = request.into_parts();
     if !is_grpc(&head) {
@@ -80,10 +80,10 @@ async fn begin<'a>(
     server: &'a Rc<Server>,
     peer: &Rc<Peer>,
     head: Parts,
-) -> Result<(Call, Tally<'a>), Status> {
+) -> Result<(Call, CallRecorder<'a>), Status> {
     let Parts { uri, headers, .. } = head;
     let method = Method::at(uri.path()).inspect_err(|status| server.stats.count_failure(status))?;
-    let (tally, metadata) = (Tally::begin(server, method), Metadata::of(&headers, METADATA));
+    let (tally, metadata) = (CallRecorder::begin(server, method), Metadata::of(&headers, METADATA));
     match Call::begin(server, peer, (method, Format::Protobuf), metadata).await {
         Ok(call) => Ok((call, tally)),
         Err(status) => {
@@ -115,7 +115,7 @@ fn head() -> Response<()> {
 }
 
 /// Ends a call that has sent nothing yet. Sending fails only if the client has gone.
-fn end_at_once(respond: &mut SendResponse<Held>, result: &Result<(), Status>) {
+fn end_at_once(respond: &mut SendResponse<QueuedResponse>, result: &Result<(), Status>) {
     let mut head = head();
     Status::write(result, head.headers_mut());
     drop(respond.send_response(head, true));
@@ -123,7 +123,7 @@ fn end_at_once(respond: &mut SendResponse<Held>, result: &Result<(), Status>) {
 
 /// Answers a request of HTTP/2 that is not gRPC. No browser can send one that is, so gRPC needs no
 /// check of `Host` or `Origin`.
-fn refuse_other(peer: &Peer, respond: &mut SendResponse<Held>) {
+fn refuse_other(peer: &Peer, respond: &mut SendResponse<QueuedResponse>) {
     let text =
         "This port accepts HTTP/2 only for etcd's gRPC API. Use HTTP/1.1 for everything else.\n";
     let mut head = Response::new(());
@@ -144,8 +144,8 @@ struct Stream<'a> {
 
 /// The headers go with the first response. A call that fails before it has only trailers.
 enum Responses {
-    Unbegun(SendResponse<Held>),
-    Begun(SendStream<Held>),
+    Unbegun(SendResponse<QueuedResponse>),
+    Begun(SendStream<QueuedResponse>),
 }
 
 impl Stream<'_> {
@@ -168,7 +168,7 @@ impl Stream<'_> {
     }
 }
 
-impl Wire for Stream<'_> {
+impl CallTransport for Stream<'_> {
     fn poll_receive(&self, cx: &mut Context<'_>, bytes_max: usize) -> Poll<Received> {
         let request = ready!(self.requests.borrow_mut().poll_next(cx, bytes_max))?;
         if let Some(request) = &request {
@@ -192,7 +192,7 @@ impl Wire for Stream<'_> {
         Poll::Ready(Ok(()))
     }
 
-    fn send(&self, response: Held) -> Result<(), Status> {
+    fn send(&self, response: QueuedResponse) -> Result<(), Status> {
         self.server.stats.sent_bytes.update(|all| all + response.counted());
         let responses = &mut *self.responses.borrow_mut();
         match responses {

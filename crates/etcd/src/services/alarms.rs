@@ -13,7 +13,7 @@ use super::internal;
 use crate::call::Call;
 use crate::messages::{AlarmAction, AlarmMember, AlarmRequest, AlarmResponse, AlarmType};
 use crate::status::{Code, Status};
-use crate::wire::Wire;
+use crate::wire::CallTransport;
 
 /// How long disarming waits for Quorate's own alarm to clear. etcdctl times out after 5 seconds.
 const DISARM_TIME: Duration = Duration::from_millis(3500);
@@ -47,7 +47,7 @@ pub(super) fn members(status: &quorate_api::Status) -> BTreeSet<u64> {
     without_space(status).into_iter().chain(status.raised_alarms.iter().copied()).collect()
 }
 
-pub(super) async fn serve(call: &Call, wire: &dyn Wire) -> Result<(), Status> {
+pub(super) async fn serve(call: &Call, wire: &dyn CallTransport) -> Result<(), Status> {
     let AlarmRequest { action, member_id, alarm } = call.request(wire).await?;
     let status = call.server.api.status();
     let members = match (action, alarm) {

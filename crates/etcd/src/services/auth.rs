@@ -18,7 +18,7 @@ use crate::call::Call;
 use crate::messages::{AuthStatusResponse, AuthenticateRequest, AuthenticateResponse, Empty};
 use crate::server::Server;
 use crate::status::{Code, Status};
-use crate::wire::Wire;
+use crate::wire::CallTransport;
 
 /// The maximum attempts for a change that conflicts with changes made through other nodes.
 const TRIES_MAX: usize = 64;
@@ -29,7 +29,7 @@ fn record(action: &str, name: &str) -> Record {
 
 /// Issues a token. This needs no leader, because the login is confirmed by the first call that
 /// does.
-pub(super) async fn authenticate(call: &Call, wire: &dyn Wire) -> Result<(), Status> {
+pub(super) async fn authenticate(call: &Call, wire: &dyn CallTransport) -> Result<(), Status> {
     let AuthenticateRequest { name, password } = call.request(wire).await?;
     let server = &call.server;
     let mut token = issue_token(server, (&name, &password));
@@ -58,7 +58,7 @@ fn issue_token(server: &Server, (name, password): (&str, &str)) -> Result<String
     server.current_tokens().token(&users, (name, password)).ok_or(Status::WRONG_LOGIN)
 }
 
-pub(super) async fn status(call: &Call, wire: &dyn Wire) -> Result<(), Status> {
+pub(super) async fn status(call: &Call, wire: &dyn CallTransport) -> Result<(), Status> {
     let Empty {} = call.request(wire).await?;
     let server = &call.server;
     let users = server.api.roster().users();
@@ -71,7 +71,7 @@ pub(super) async fn status(call: &Call, wire: &dyn Wire) -> Result<(), Status> {
     call.send(wire, &response)
 }
 
-pub(super) async fn enable(call: &Call, wire: &dyn Wire) -> Result<(), Status> {
+pub(super) async fn enable(call: &Call, wire: &dyn CallTransport) -> Result<(), Status> {
     let Empty {} = call.request(wire).await?;
     change(call, wire, Record::new(Subject::Users, "auth|enable"), |users| {
         if users.roles().enabled > 0 {
@@ -95,7 +95,7 @@ pub(super) async fn enable(call: &Call, wire: &dyn Wire) -> Result<(), Status> {
     .await
 }
 
-pub(super) async fn disable(call: &Call, wire: &dyn Wire) -> Result<(), Status> {
+pub(super) async fn disable(call: &Call, wire: &dyn CallTransport) -> Result<(), Status> {
     let Empty {} = call.request(wire).await?;
     change(call, wire, Record::new(Subject::Users, "auth|disable"), |users| {
         let is_guest = users.get(DEFAULT_USER).is_some_and(|known| known.user.is_guest());
@@ -115,7 +115,7 @@ type Plan = Result<Option<OwnedCall>, Status>;
 /// Serves an administrative change that consists of one command.
 async fn change(
     call: &Call,
-    wire: &dyn Wire,
+    wire: &dyn CallTransport,
     record: Record,
     plan: impl Fn(&Users) -> Plan,
 ) -> Result<(), Status> {

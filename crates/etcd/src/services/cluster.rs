@@ -13,11 +13,11 @@ use crate::messages::{
 };
 use crate::server::{Server, header_of};
 use crate::status::{Code, Status};
-use crate::wire::Wire;
+use crate::wire::CallTransport;
 use crate::{ETCD_CLUSTER_VERSION, ETCD_VERSION};
 
 /// Lists the members. The peer addresses are hidden from an unauthenticated client.
-pub(super) async fn members(call: &Call, wire: &dyn Wire) -> Result<(), Status> {
+pub(super) async fn members(call: &Call, wire: &dyn CallTransport) -> Result<(), Status> {
     let MemberListRequest { linearizable } = call.request(wire).await?;
     let server = &call.server;
     if linearizable {
@@ -54,7 +54,7 @@ fn http_addr(addr: &str, http_port: Option<u16>) -> Option<String> {
     addr.rsplit_once(':').map(|(host, _)| format!("{host}:{port}"))
 }
 
-pub(super) async fn status(call: &Call, wire: &dyn Wire) -> Result<(), Status> {
+pub(super) async fn status(call: &Call, wire: &dyn CallTransport) -> Result<(), Status> {
     let Empty {} = call.request(wire).await?;
     let status = call.server.api.status();
     let signed = |bytes: u64| i64::try_from(bytes).unwrap_or(i64::MAX);
@@ -83,7 +83,7 @@ pub(super) async fn status(call: &Call, wire: &dyn Wire) -> Result<(), Status> {
 }
 
 /// Transfers leadership. Any member accepts this request, whereas in etcd only the leader does.
-pub(super) async fn move_leader(call: &Call, wire: &dyn Wire) -> Result<(), Status> {
+pub(super) async fn move_leader(call: &Call, wire: &dyn CallTransport) -> Result<(), Status> {
     let MoveLeaderRequest { target_id } = call.request(wire).await?;
     let members = call.server.api.status().members;
     let target = members.into_iter().find(|member| member.node == target_id && member.voter);
@@ -107,14 +107,14 @@ pub(super) async fn move_leader(call: &Call, wire: &dyn Wire) -> Result<(), Stat
 }
 
 /// Does nothing, because both storage engines reclaim space automatically.
-pub(super) async fn defragment(call: &Call, wire: &dyn Wire) -> Result<(), Status> {
+pub(super) async fn defragment(call: &Call, wire: &dyn CallTransport) -> Result<(), Status> {
     let Empty {} = call.request(wire).await?;
     done(call, wire)
 }
 
-pub(super) async fn health_check(call: &Call, wire: &dyn Wire) -> Result<(), Status> {
+pub(super) async fn health_check(call: &Call, wire: &dyn CallTransport) -> Result<(), Status> {
     let Empty {} = call.request(wire).await?;
-    let status = match health(&call.server, Needs { leader: true, space: false }).await {
+    let status = match health(&call.server, HealthCriteria { leader: true, space: false }).await {
         Ok(()) => ServingStatus::SERVING,
         Err(_) => ServingStatus::NOT_SERVING,
     };
@@ -123,13 +123,13 @@ pub(super) async fn health_check(call: &Call, wire: &dyn Wire) -> Result<(), Sta
 
 /// The conditions that a health check requires in addition to a running node.
 #[derive(Clone, Copy)]
-pub(crate) struct Needs {
+pub(crate) struct HealthCriteria {
     pub(crate) leader: bool,
     pub(crate) space: bool,
 }
 
 /// Checks this node's health. The error is the reason, in etcd's wording. Needs no authentication.
-pub(crate) async fn health(server: &Server, needs: Needs) -> Result<(), &'static str> {
+pub(crate) async fn health(server: &Server, needs: HealthCriteria) -> Result<(), &'static str> {
     let status = server.api.status();
     if status.loading || status.stopped.is_some() {
         Err("NOT RUNNING")

@@ -22,19 +22,19 @@ use crate::messages::{
     LockResponse, ProclaimRequest, ResignRequest, UnlockRequest,
 };
 use crate::status::{Code, Status};
-use crate::wire::Wire;
+use crate::wire::CallTransport;
 
 /// The TTL in seconds of the lease that a lock request without a lease gets, as in etcd. The lease
 /// is never renewed.
 const DEFAULT_TTL: i64 = 60;
 
-pub(super) async fn lock(call: &Call, wire: &dyn Wire) -> Result<(), Status> {
+pub(super) async fn lock(call: &Call, wire: &dyn CallTransport) -> Result<(), Status> {
     let LockRequest { name, lease } = call.request(wire).await?;
     let (Held { key, revision, .. }, _) = acquire(call, name, lease, Bytes::new()).await?;
     call.send(wire, &LockResponse { header: Some(call.server.header(revision)), key })
 }
 
-pub(super) async fn unlock(call: &Call, wire: &dyn Wire) -> Result<(), Status> {
+pub(super) async fn unlock(call: &Call, wire: &dyn CallTransport) -> Result<(), Status> {
     let UnlockRequest { key } = call.request(wire).await?;
     let delete = DeleteRange { range: KeyRange::key(key), prev_kv: false };
     answer((call, wire), delete, Consistency::Linearizable, |response, header| Done {
@@ -43,7 +43,7 @@ pub(super) async fn unlock(call: &Call, wire: &dyn Wire) -> Result<(), Status> {
     .await
 }
 
-pub(super) async fn campaign(call: &Call, wire: &dyn Wire) -> Result<(), Status> {
+pub(super) async fn campaign(call: &Call, wire: &dyn CallTransport) -> Result<(), Status> {
     let CampaignRequest { name, lease, value } = call.request(wire).await?;
     let (Held { key, token, revision }, lease) = acquire(call, name.clone(), lease, value).await?;
     let leader = Some(LeaderKey { name, key, rev: token, lease });
@@ -68,7 +68,7 @@ async fn acquire(
     }
 }
 
-pub(super) async fn proclaim(call: &Call, wire: &dyn Wire) -> Result<(), Status> {
+pub(super) async fn proclaim(call: &Call, wire: &dyn CallTransport) -> Result<(), Status> {
     let ProclaimRequest { leader, value } = call.request(wire).await?;
     let LeaderKey { key, rev, .. } = leader.ok_or_else(no_leader_key)?;
     let (was_leader, done) = as_leader(call, election::proclaim(&key, rev, value)).await?;
@@ -76,7 +76,7 @@ pub(super) async fn proclaim(call: &Call, wire: &dyn Wire) -> Result<(), Status>
 }
 
 /// Resigns an election. As in etcd, this succeeds even if leadership was already lost.
-pub(super) async fn resign(call: &Call, wire: &dyn Wire) -> Result<(), Status> {
+pub(super) async fn resign(call: &Call, wire: &dyn CallTransport) -> Result<(), Status> {
     let ResignRequest { leader } = call.request(wire).await?;
     let LeaderKey { key, rev, .. } = leader.ok_or_else(no_leader_key)?;
     call.send(wire, &as_leader(call, lock::release(&key, rev)).await?.1)
@@ -93,7 +93,7 @@ async fn as_leader(call: &Call, txn: Txn) -> Result<(bool, Done), Status> {
     Ok((response.succeeded, Done { header: Some(call.server.header(response.revision)) }))
 }
 
-pub(super) async fn leader(call: &Call, wire: &dyn Wire) -> Result<(), Status> {
+pub(super) async fn leader(call: &Call, wire: &dyn CallTransport) -> Result<(), Status> {
     let LeaderRequest { name } = call.request(wire).await?;
     let reply = execute_with_space(call, &lock::holder(&name).call()).await?;
     let mut found = RangeRequest::parse(reply)?;
@@ -102,7 +102,7 @@ pub(super) async fn leader(call: &Call, wire: &dyn Wire) -> Result<(), Status> {
 
 async fn send_leader(
     call: &Call,
-    wire: &dyn Wire,
+    wire: &dyn CallTransport,
     revision: i64,
     leader: KeyValue,
 ) -> Result<(), Status> {
@@ -112,7 +112,7 @@ async fn send_leader(
 }
 
 /// Streams the leaders of an election. As in etcd, nothing is sent while there is no candidate.
-pub(super) async fn observe(call: &Call, wire: &dyn Wire) -> Result<(), Status> {
+pub(super) async fn observe(call: &Call, wire: &dyn CallTransport) -> Result<(), Status> {
     let LeaderRequest { name } = call.request(wire).await?;
     let mut observer = Observer::new(call.clone(), name);
     loop {

@@ -9,13 +9,13 @@ use sha2::{Digest as _, Sha256};
 use crate::call::Call;
 use crate::messages::{HashRequest, HashResponse};
 use crate::status::Status;
-use crate::wire::Wire;
+use crate::wire::CallTransport;
 
 /// The target size of a page. The first page has one key, and later pages grow up to this size.
 const PAGE_BYTES: usize = 1024 * 1024;
 const PAGE_KEYS_MAX: i64 = 1024;
 
-pub(super) async fn serve(call: &Call, wire: &dyn Wire) -> Result<(), Status> {
+pub(super) async fn serve(call: &Call, wire: &dyn CallTransport) -> Result<(), Status> {
     let HashRequest { revision } = call.request(wire).await?;
     let server = &call.server;
     call.check_admin()?;

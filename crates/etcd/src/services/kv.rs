@@ -11,9 +11,9 @@ use crate::messages::{
     RequestOp, ResponseHeader, ResponseOp, SortOrder, SortTarget, TxnRequest, TxnResponse,
 };
 use crate::status::Status;
-use crate::wire::Wire;
+use crate::wire::CallTransport;
 
-pub(super) async fn range(call: &Call, wire: &dyn Wire) -> Result<(), Status> {
+pub(super) async fn range(call: &Call, wire: &dyn CallTransport) -> Result<(), Status> {
     let request: RangeRequest = call.request(wire).await?;
     let consistency = consistency_of(call, &[Some(&request)]);
     answer((call, wire), range_of(request)?, consistency, range_response).await
@@ -30,17 +30,17 @@ fn consistency_of(call: &Call, ranges: &[Option<&RangeRequest>]) -> Consistency 
     call.server.linearizable
 }
 
-pub(super) async fn put(call: &Call, wire: &dyn Wire) -> Result<(), Status> {
+pub(super) async fn put(call: &Call, wire: &dyn CallTransport) -> Result<(), Status> {
     let request = put_of(call.request(wire).await?);
     answer((call, wire), request, Consistency::Linearizable, put_response).await
 }
 
-pub(super) async fn delete_range(call: &Call, wire: &dyn Wire) -> Result<(), Status> {
+pub(super) async fn delete_range(call: &Call, wire: &dyn CallTransport) -> Result<(), Status> {
     let request = delete_of(call.request(wire).await?);
     answer((call, wire), request, Consistency::Linearizable, delete_response).await
 }
 
-pub(super) async fn txn(call: &Call, wire: &dyn Wire) -> Result<(), Status> {
+pub(super) async fn txn(call: &Call, wire: &dyn CallTransport) -> Result<(), Status> {
     let request = call.txn_request(wire).await?;
     let ops = request.success.iter().chain(&request.failure);
     let consistency =
@@ -50,7 +50,7 @@ pub(super) async fn txn(call: &Call, wire: &dyn Wire) -> Result<(), Status> {
 
 /// Compacts the history. `physical` is ignored, because clients can't observe when old records are
 /// removed.
-pub(super) async fn compact(call: &Call, wire: &dyn Wire) -> Result<(), Status> {
+pub(super) async fn compact(call: &Call, wire: &dyn CallTransport) -> Result<(), Status> {
     let CompactionRequest { revision, physical: _ } = call.request(wire).await?;
     answer((call, wire), versioned::Compact { revision }, Consistency::Linearizable, done).await
 }

@@ -23,23 +23,23 @@ use crate::messages::{
     LeaseTimeToLiveResponse, ResponseHeader,
 };
 use crate::status::Status;
-use crate::wire::Wire;
+use crate::wire::CallTransport;
 
 /// The maximum concurrent renewals per stream. A client renews all its leases on one stream, and
 /// each renewal is a log entry, so thousands of sequential renewals would outlast the leases' TTLs.
 const RENEWALS_MAX: usize = 256;
 
-pub(super) async fn grant(call: &Call, wire: &dyn Wire) -> Result<(), Status> {
+pub(super) async fn grant(call: &Call, wire: &dyn CallTransport) -> Result<(), Status> {
     let LeaseGrantRequest { ttl, id } = call.request(wire).await?;
     answer((call, wire), LeaseGrant { ttl, id }, Linearizable, lease_response).await
 }
 
-pub(super) async fn revoke(call: &Call, wire: &dyn Wire) -> Result<(), Status> {
+pub(super) async fn revoke(call: &Call, wire: &dyn CallTransport) -> Result<(), Status> {
     let LeaseId { id } = call.request(wire).await?;
     answer((call, wire), LeaseRevoke { id }, Linearizable, kv::done).await
 }
 
-pub(super) async fn keep_alive(call: &Call, wire: &dyn Wire) -> Result<(), Status> {
+pub(super) async fn keep_alive(call: &Call, wire: &dyn CallTransport) -> Result<(), Status> {
     let (mut renewals, mut has_ended) = (FuturesOrdered::new(), false);
     poll_fn(|cx| {
         loop {
@@ -84,7 +84,7 @@ async fn stalled_login(call: &Call) -> Status {
     pending().await
 }
 
-pub(super) async fn time_to_live(call: &Call, wire: &dyn Wire) -> Result<(), Status> {
+pub(super) async fn time_to_live(call: &Call, wire: &dyn CallTransport) -> Result<(), Status> {
     let LeaseTimeToLiveRequest { id, keys } = call.request(wire).await?;
     let request = LeaseTimeToLive { id, keys };
     answer((call, wire), request, call.server.linearizable, |response, header| {
@@ -94,7 +94,7 @@ pub(super) async fn time_to_live(call: &Call, wire: &dyn Wire) -> Result<(), Sta
     .await
 }
 
-pub(super) async fn list(call: &Call, wire: &dyn Wire) -> Result<(), Status> {
+pub(super) async fn list(call: &Call, wire: &dyn CallTransport) -> Result<(), Status> {
     let Empty {} = call.request(wire).await?;
     answer((call, wire), LeaseList, call.server.linearizable, |response, header| {
         let leases = response.leases.into_iter().map(|id| LeaseId { id }).collect();

@@ -14,14 +14,14 @@ use crate::ETCD_CLUSTER_VERSION;
 use crate::call::Call;
 use crate::messages::{Empty, SnapshotResponse};
 use crate::status::Status;
-use crate::wire::Wire;
+use crate::wire::CallTransport;
 
 /// etcdctl considers a snapshot complete if its length is a multiple of this size plus a SHA-256.
 const SECTOR_BYTES: usize = 512;
 /// Many clients refuse messages above 4 MiB.
 const BLOB_BYTES_MAX: usize = 256 * 1024;
 
-pub(super) async fn serve(call: &Call, wire: &dyn Wire) -> Result<(), Status> {
+pub(super) async fn serve(call: &Call, wire: &dyn CallTransport) -> Result<(), Status> {
     let Empty {} = call.request(wire).await?;
     let Backup { mut pieces, .. } = begin(call).await?;
     let (mut digest, mut sent) = (Sha256::new(), 0);
@@ -39,7 +39,12 @@ pub(super) async fn serve(call: &Call, wire: &dyn Wire) -> Result<(), Status> {
     send(call, wire, [&zeros, &*digest].concat().into(), true).await
 }
 
-async fn send(call: &Call, wire: &dyn Wire, blob: Bytes, is_last: bool) -> Result<(), Status> {
+async fn send(
+    call: &Call,
+    wire: &dyn CallTransport,
+    blob: Bytes,
+    is_last: bool,
+) -> Result<(), Status> {
     // Time out, because a client that stops reading would keep the frozen state in memory.
     call.in_time(wire, poll_fn(|cx| wire.poll_ready(cx))).await?;
     // The total size is unknown. Report a nonzero remainder, because some clients stop at 0.

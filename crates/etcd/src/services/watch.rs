@@ -19,7 +19,7 @@ use crate::call::{Call, LARGE_BYTES};
 use crate::messages::{Event, EventType, Filter, WatchCreateRequest, WatchRequest, WatchResponse};
 use crate::peer;
 use crate::status::{Code, Status};
-use crate::wire::{Format, Wire};
+use crate::wire::{CallTransport, Format};
 
 /// The watch ID of a response that concerns no watcher, or all watchers.
 const NO_WATCHER: WatchId = -1;
@@ -30,7 +30,7 @@ const MEMORY_PAUSES: (Duration, Duration) = (Duration::from_millis(2), Duration:
 /// The maximum number of requests and notices that a stream processes before it yields.
 const TURN_STEPS_MAX: usize = 128;
 
-pub(super) async fn serve(call: &Call, wire: &dyn Wire) -> Result<(), Status> {
+pub(super) async fn serve(call: &Call, wire: &dyn CallTransport) -> Result<(), Status> {
     call.confirm_login().await.map_err(resumable)?;
     let stream = call.server.api.watch(call.check(None)?).map_err(resumable)?;
     let mut watchers = Watchers {
@@ -64,7 +64,7 @@ pub(super) async fn serve(call: &Call, wire: &dyn Wire) -> Result<(), Status> {
 }
 
 /// Waits until memory is available for `bytes` of events, and reserves it.
-async fn reserve(call: &Call, bytes: usize) -> peer::Held {
+async fn reserve(call: &Call, bytes: usize) -> peer::QueuedResponse {
     let mut pause = MEMORY_PAUSES.0;
     while !call.peer.has_space_for_events(bytes) {
         call.server.env.clock.sleep(pause).await;
@@ -81,7 +81,7 @@ fn resumable(why: impl std::fmt::Display) -> Status {
 
 struct Watchers<'a> {
     call: &'a Call,
-    wire: &'a dyn Wire,
+    wire: &'a dyn CallTransport,
     stream: Box<dyn WatchStream>,
     /// The watchers that accept fragmented responses.
     fragmented: BTreeSet<WatchId>,

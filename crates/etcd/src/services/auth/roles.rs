@@ -15,7 +15,7 @@ use crate::messages::{
 };
 use crate::services::{done, send_report};
 use crate::status::Status;
-use crate::wire::Wire;
+use crate::wire::CallTransport;
 
 fn find<'a>(users: &'a Users, name: &str) -> Result<&'a Arc<Role>, Status> {
     users.roles().get(name.as_bytes()).ok_or(Status::ROLE_NOT_FOUND)
@@ -47,7 +47,7 @@ async fn forget(call: &Call, name: &[u8]) -> Result<(), Status> {
     Ok(())
 }
 
-pub(in crate::services) async fn add(call: &Call, wire: &dyn Wire) -> Result<(), Status> {
+pub(in crate::services) async fn add(call: &Call, wire: &dyn CallTransport) -> Result<(), Status> {
     let NameRequest { name } = call.request(wire).await?;
     check_name(&name, Status::NO_ROLE)?;
     let plan = |users: &Users| match find(users, &name) {
@@ -64,7 +64,10 @@ pub(in crate::services) async fn add(call: &Call, wire: &dyn Wire) -> Result<(),
     done(call, wire)
 }
 
-pub(in crate::services) async fn delete(call: &Call, wire: &dyn Wire) -> Result<(), Status> {
+pub(in crate::services) async fn delete(
+    call: &Call,
+    wire: &dyn CallTransport,
+) -> Result<(), Status> {
     let RoleRequest { role: name } = call.request(wire).await?;
     let plan = |users: &Users| {
         if users.roles().enabled > 0 && name.as_bytes() == ROOT {
@@ -81,7 +84,10 @@ pub(in crate::services) async fn delete(call: &Call, wire: &dyn Wire) -> Result<
     done(call, wire)
 }
 
-pub(in crate::services) async fn grant(call: &Call, wire: &dyn Wire) -> Result<(), Status> {
+pub(in crate::services) async fn grant(
+    call: &Call,
+    wire: &dyn CallTransport,
+) -> Result<(), Status> {
     let RoleGrantPermissionRequest { name, perm } = call.request(wire).await?;
     let Permission { kind, key, range_end } = perm.ok_or(Status::NO_PERMISSION_GIVEN)?;
     let (reads, writes, word) = match kind {
@@ -103,7 +109,10 @@ pub(in crate::services) async fn grant(call: &Call, wire: &dyn Wire) -> Result<(
     .await
 }
 
-pub(in crate::services) async fn revoke(call: &Call, wire: &dyn Wire) -> Result<(), Status> {
+pub(in crate::services) async fn revoke(
+    call: &Call,
+    wire: &dyn CallTransport,
+) -> Result<(), Status> {
     let RoleRevokePermissionRequest { role: name, key, range_end } = call.request(wire).await?;
     let detail = [&*key, &range_end].join(&b' ');
     let range = KeyRange { key, range_end };
@@ -118,7 +127,7 @@ pub(in crate::services) async fn revoke(call: &Call, wire: &dyn Wire) -> Result<
     .await
 }
 
-pub(in crate::services) async fn get(call: &Call, wire: &dyn Wire) -> Result<(), Status> {
+pub(in crate::services) async fn get(call: &Call, wire: &dyn CallTransport) -> Result<(), Status> {
     let RoleRequest { role: name } = call.request(wire).await?;
     call.catch_up().await?;
     call.check_admin_or(|known| known.user.holds(name.as_bytes()))?;
@@ -144,7 +153,7 @@ pub(in crate::services) async fn get(call: &Call, wire: &dyn Wire) -> Result<(),
     .await
 }
 
-pub(in crate::services) async fn list(call: &Call, wire: &dyn Wire) -> Result<(), Status> {
+pub(in crate::services) async fn list(call: &Call, wire: &dyn CallTransport) -> Result<(), Status> {
     let Empty {} = call.request(wire).await?;
     call.catch_up().await?;
     call.check_admin()?;

@@ -15,7 +15,7 @@ use crate::messages::{
 };
 use crate::services::{internal, send_report};
 use crate::status::Status;
-use crate::wire::Wire;
+use crate::wire::CallTransport;
 
 fn find<'a>(users: &'a Users, name: &str) -> Result<&'a Known, Status> {
     let known = users.get(name.as_bytes()).filter(|known| known.name != DEFAULT_USER);
@@ -57,7 +57,7 @@ fn check_unhashed(password: &str, hashed: &str) -> Result<(), Status> {
     Ok(())
 }
 
-pub(in crate::services) async fn add(call: &Call, wire: &dyn Wire) -> Result<(), Status> {
+pub(in crate::services) async fn add(call: &Call, wire: &dyn CallTransport) -> Result<(), Status> {
     let UserAddRequest { name, password, options, hashed_password } = call.request(wire).await?;
     check_name(&name, Status::NO_USER)?;
     check_unhashed(&password, &hashed_password)?;
@@ -77,7 +77,10 @@ pub(in crate::services) async fn add(call: &Call, wire: &dyn Wire) -> Result<(),
     .await
 }
 
-pub(in crate::services) async fn delete(call: &Call, wire: &dyn Wire) -> Result<(), Status> {
+pub(in crate::services) async fn delete(
+    call: &Call,
+    wire: &dyn CallTransport,
+) -> Result<(), Status> {
     let NameRequest { name } = call.request(wire).await?;
     change(call, wire, record("user|delete", &name), |users| {
         if users.roles().enabled > 0 && name.as_bytes() == ROOT {
@@ -90,7 +93,7 @@ pub(in crate::services) async fn delete(call: &Call, wire: &dyn Wire) -> Result<
 
 pub(in crate::services) async fn change_password(
     call: &Call,
-    wire: &dyn Wire,
+    wire: &dyn CallTransport,
 ) -> Result<(), Status> {
     let UserChangePasswordRequest { name, password, hashed_password } = call.request(wire).await?;
     check_unhashed(&password, &hashed_password)?;
@@ -102,7 +105,10 @@ pub(in crate::services) async fn change_password(
     change(call, wire, record("user|passwd", &name), plan).await
 }
 
-pub(in crate::services) async fn grant_role(call: &Call, wire: &dyn Wire) -> Result<(), Status> {
+pub(in crate::services) async fn grant_role(
+    call: &Call,
+    wire: &dyn CallTransport,
+) -> Result<(), Status> {
     let UserGrantRoleRequest { user: name, role } = call.request(wire).await?;
     change(call, wire, record("user|grant-role", &name).with(&role), |users| {
         let (known, role) = (find(users, &name)?, role.as_bytes());
@@ -114,7 +120,10 @@ pub(in crate::services) async fn grant_role(call: &Call, wire: &dyn Wire) -> Res
     .await
 }
 
-pub(in crate::services) async fn revoke_role(call: &Call, wire: &dyn Wire) -> Result<(), Status> {
+pub(in crate::services) async fn revoke_role(
+    call: &Call,
+    wire: &dyn CallTransport,
+) -> Result<(), Status> {
     let UserRevokeRoleRequest { name, role } = call.request(wire).await?;
     change(call, wire, record("user|revoke-role", &name).with(&role), |users| {
         let role = role.as_bytes();
@@ -130,7 +139,7 @@ pub(in crate::services) async fn revoke_role(call: &Call, wire: &dyn Wire) -> Re
     .await
 }
 
-pub(in crate::services) async fn get(call: &Call, wire: &dyn Wire) -> Result<(), Status> {
+pub(in crate::services) async fn get(call: &Call, wire: &dyn CallTransport) -> Result<(), Status> {
     let NameRequest { name } = call.request(wire).await?;
     call.catch_up().await?;
     call.check_admin_or(|known| known.name == name)?;
@@ -140,7 +149,7 @@ pub(in crate::services) async fn get(call: &Call, wire: &dyn Wire) -> Result<(),
     call.send(wire, &RolesResponse { header, roles: texts(held) })
 }
 
-pub(in crate::services) async fn list(call: &Call, wire: &dyn Wire) -> Result<(), Status> {
+pub(in crate::services) async fn list(call: &Call, wire: &dyn CallTransport) -> Result<(), Status> {
     let Empty {} = call.request(wire).await?;
     call.catch_up().await?;
     call.check_admin()?;
