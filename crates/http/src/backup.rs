@@ -13,7 +13,7 @@ use bytes::Bytes;
 use hyper::body::Frame;
 use quorate_api::Backup;
 
-use crate::client::{Client, Through};
+use crate::client::{Client, RequestClient};
 use crate::error::Problem;
 use crate::{answer, query};
 
@@ -28,7 +28,7 @@ pub(crate) fn routes() -> Router<Arc<Client>> {
 /// The header with the log index at which the backup was taken.
 const INDEX: HeaderName = HeaderName::from_static("quorate-index");
 
-async fn back_up(Through(client): Through, uri: Uri) -> Result<Response, Problem> {
+async fn back_up(RequestClient(client): RequestClient, uri: Uri) -> Result<Response, Problem> {
     let backup = client.back_up(query::consistency(&uri)?).await?;
     let index = backup.index;
     let mut response = answer::content("application/octet-stream", Body::new(Pieces(backup)));

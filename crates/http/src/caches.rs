@@ -14,7 +14,7 @@ use quorate_cluster::documents::memory::CacheList;
 use quorate_cluster::documents::prefix::Prefixes;
 use serde::Deserialize;
 
-use crate::client::{Client, Through, command};
+use crate::client::{Client, RequestClient, command};
 use crate::error::{Problem, ProblemKind};
 use crate::prefix::{self, JsonPrefix};
 use crate::{answer, json, query};
@@ -36,18 +36,21 @@ struct Change {
     force: bool,
 }
 
-async fn list(Through(client): Through, uri: Uri) -> Result<Response, Problem> {
+async fn list(RequestClient(client): RequestClient, uri: Uri) -> Result<Response, Problem> {
     query::none(&uri)?;
     let call = OwnedCall { consistency: Consistency::Linearizable, ..command(["CACHE.LIST"])? };
     let reply = client.execute(call).await??;
     respond(&client, reply).await
 }
 
-async fn add(Through(client): Through, request: Request) -> Result<Response, Problem> {
+async fn add(RequestClient(client): RequestClient, request: Request) -> Result<Response, Problem> {
     change(&client, request, CommandId::CacheAdd).await
 }
 
-async fn remove(Through(client): Through, request: Request) -> Result<Response, Problem> {
+async fn remove(
+    RequestClient(client): RequestClient,
+    request: Request,
+) -> Result<Response, Problem> {
     change(&client, request, CommandId::CacheRemove).await
 }
 

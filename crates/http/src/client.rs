@@ -48,7 +48,7 @@ pub(crate) const LARGE_BYTES: usize = 256 * 1024;
 pub(crate) struct Client {
     handle: Handle,
     pipes: Option<mpsc::Sender<Pipe>>,
-    pub(crate) outlets: Arc<Outlets>,
+    pub(crate) outlets: Arc<ProcessChannels>,
     /// Quorate's version.
     pub(crate) version: Arc<str>,
     /// The metrics of this front-end.
@@ -64,7 +64,7 @@ pub(crate) struct Client {
     pub(crate) tap: Tap,
     pub(crate) txn_limits: TxnLimits,
     /// The channel for settings requests, if the program that runs the node handles them.
-    pub(crate) settings: Arc<OnceLock<mpsc::Sender<crate::settings::Question>>>,
+    pub(crate) settings: Arc<OnceLock<mpsc::Sender<crate::settings::SettingsRequest>>>,
     /// The node's default read consistency.
     consistency: Consistency,
     logins: Arc<Logins>,
@@ -76,7 +76,7 @@ pub(crate) struct Client {
 
 /// Channels to other parts of the process. Each is set when its receiver starts.
 #[derive(Debug, Default)]
-pub(crate) struct Outlets {
+pub(crate) struct ProcessChannels {
     pub(crate) relays: OnceLock<Relays>,
     /// Receives the denied requests, for ACL LOG.
     pub(crate) denials: OnceLock<mpsc::Sender<Record>>,
@@ -84,9 +84,9 @@ pub(crate) struct Outlets {
 
 /// An extractor for the client that acts as the request's user. Every handler uses it.
 #[derive(Clone, Debug)]
-pub(crate) struct Through(pub(crate) Arc<Client>);
+pub(crate) struct RequestClient(pub(crate) Arc<Client>);
 
-impl<S: Sync> FromRequestParts<S> for Through {
+impl<S: Sync> FromRequestParts<S> for RequestClient {
     type Rejection = Problem;
 
     async fn from_request_parts(head: &mut Parts, _: &S) -> Result<Self, Problem> {
@@ -172,13 +172,13 @@ impl Client {
         peer: &Arc<Peer>,
         caller: Caller,
         is_limited: bool,
-    ) -> Through {
+    ) -> RequestClient {
         peer.account.set_user(&caller.name());
         let caller = match caller {
             Caller::Known(..) if !is_limited => Caller::Free(AclVersion::TRUSTED),
             caller => caller,
         };
-        Through(Arc::new(Self { caller, peer: Arc::clone(peer), ..Self::clone(shared) }))
+        RequestClient(Arc::new(Self { caller, peer: Arc::clone(peer), ..Self::clone(shared) }))
     }
 
     fn actor(&self) -> Actor {

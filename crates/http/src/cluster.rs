@@ -14,7 +14,7 @@ use quorate_cluster::documents::members::Membership;
 use quorate_cluster::documents::shards::{Layout, Shard};
 use serde::Deserialize;
 
-use crate::client::{Client, Through};
+use crate::client::{Client, RequestClient};
 use crate::error::Problem;
 use crate::status::{ClusterView, View};
 use crate::{answer, body, json, member, path, query};
@@ -42,12 +42,12 @@ const JOIN: &str =
 const REPLACE: &str = r#"{"addr":"host:port","id":"name"}, where id is optional"#;
 const TRANSFER: &str = r#"{"to":"name"}, or no body to select the most up-to-date voter"#;
 
-async fn node(Through(client): Through, uri: Uri) -> Result<Response, Problem> {
+async fn node(RequestClient(client): RequestClient, uri: Uri) -> Result<Response, Problem> {
     query::none(&uri)?;
     answer::json(&client, &View::from(&client.status().await?))
 }
 
-async fn cluster(Through(client): Through, uri: Uri) -> Result<Response, Problem> {
+async fn cluster(RequestClient(client): RequestClient, uri: Uri) -> Result<Response, Problem> {
     query::none(&uri)?;
     let AdminReply::Status(status) = client.ask(AdminRequest::ClusterStatus).await? else {
         return Err(Problem::unexpected_reply());
@@ -58,7 +58,7 @@ async fn cluster(Through(client): Through, uri: Uri) -> Result<Response, Problem
 }
 
 /// The members, as the leader sees them.
-async fn members(Through(client): Through, uri: Uri) -> Result<Response, Problem> {
+async fn members(RequestClient(client): RequestClient, uri: Uri) -> Result<Response, Problem> {
     query::none(&uri)?;
     match client.ask(AdminRequest::ClusterStatus).await? {
         AdminReply::Status(status) => answer::json(&client, &Membership::from(&*status)),
@@ -75,7 +75,11 @@ struct Join {
     learner: bool,
 }
 
-async fn join(Through(client): Through, uri: Uri, body: Body) -> Result<Response, Problem> {
+async fn join(
+    RequestClient(client): RequestClient,
+    uri: Uri,
+    body: Body,
+) -> Result<Response, Problem> {
     query::none(&uri)?;
     let Join { addr, id, learner } = json::read(&client, body, json::ADMIN_BYTES_MAX, JOIN).await?;
     let place = if learner { Place::Learner } else { Place::AsItWishes };
@@ -88,7 +92,10 @@ fn member_in(uri: &Uri, action: &str) -> Result<String, Problem> {
     path::text(path::segment_before(uri, "/v1/cluster/members/", action)?)
 }
 
-async fn leave(Through(client): Through, request: Request) -> Result<Response, Problem> {
+async fn leave(
+    RequestClient(client): RequestClient,
+    request: Request,
+) -> Result<Response, Problem> {
     let (head, _) = request.into_parts();
     let caution = query::caution(&head.uri)?;
     let member = member_in(&head.uri, "")?;
@@ -96,7 +103,10 @@ async fn leave(Through(client): Through, request: Request) -> Result<Response, P
     Ok(answer::empty(StatusCode::NO_CONTENT))
 }
 
-async fn promote(Through(client): Through, request: Request) -> Result<Response, Problem> {
+async fn promote(
+    RequestClient(client): RequestClient,
+    request: Request,
+) -> Result<Response, Problem> {
     let (head, _) = request.into_parts();
     query::none(&head.uri)?;
     let member = member_in(&head.uri, "/promote")?;
@@ -104,7 +114,10 @@ async fn promote(Through(client): Through, request: Request) -> Result<Response,
     Ok(answer::empty(StatusCode::NO_CONTENT))
 }
 
-async fn demote(Through(client): Through, request: Request) -> Result<Response, Problem> {
+async fn demote(
+    RequestClient(client): RequestClient,
+    request: Request,
+) -> Result<Response, Problem> {
     let (head, _) = request.into_parts();
     let caution = query::caution(&head.uri)?;
     let member = member_in(&head.uri, "/demote")?;
@@ -119,7 +132,10 @@ struct Replace {
     id: Option<String>,
 }
 
-async fn replace(Through(client): Through, request: Request) -> Result<Response, Problem> {
+async fn replace(
+    RequestClient(client): RequestClient,
+    request: Request,
+) -> Result<Response, Problem> {
     let (head, body) = request.into_parts();
     query::none(&head.uri)?;
     let old = member_in(&head.uri, "/replace")?;
@@ -134,7 +150,11 @@ struct Transfer {
     to: Option<String>,
 }
 
-async fn transfer(Through(client): Through, uri: Uri, body: Body) -> Result<Response, Problem> {
+async fn transfer(
+    RequestClient(client): RequestClient,
+    uri: Uri,
+    body: Body,
+) -> Result<Response, Problem> {
     query::none(&uri)?;
     let held = body::read(&client, body, json::ADMIN_BYTES_MAX).await?;
     let Transfer { to } =

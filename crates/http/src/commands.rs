@@ -17,12 +17,12 @@ use axum::response::Response;
 use axum::routing::post;
 use quorate_api::{CommandId, Consistency, Reply, Spec};
 
-use self::link::{Broken, Link};
+use self::link::{Link, ReadError};
 use self::output::Output;
 use self::request::{Commands, Watch};
 pub(crate) use self::text::read_text;
 use crate::charged::WhenFull;
-use crate::client::{Client, Through};
+use crate::client::{Client, RequestClient};
 use crate::error::{Problem, ProblemKind};
 use crate::peer::Peer;
 use crate::{answer, body, idempotency, json, query};
@@ -40,7 +40,7 @@ const UNANSWERED: &str = "UNKNOWN the command may or may not take effect: the no
                           because it has no leader or is stopping, the user's permissions \
                           changed, or CLIENT KILL closed the connection";
 
-async fn run(Through(client): Through, request: Request) -> Result<Response, Problem> {
+async fn run(RequestClient(client): RequestClient, request: Request) -> Result<Response, Problem> {
     let (mut head, body) = request.into_parts();
     query::none(&head.uri)?;
     if idempotency::of(&head.headers)?.is_some() {
@@ -99,10 +99,10 @@ async fn prepare(link: &mut Link, command: &[&[u8]]) -> Result<(), Problem> {
     let why = match link.error().await {
         Ok(None) => return Ok(()),
         Ok(Some(error)) => error,
-        Err(Broken::Closed) => {
+        Err(ReadError::Closed) => {
             "the node closed the internal Redis connection for this request".to_owned()
         }
-        Err(Broken::Malformed) => return Err(Problem::unexpected_reply()),
+        Err(ReadError::Malformed) => return Err(Problem::unexpected_reply()),
     };
     let kind = match why.split(' ').next() {
         Some("NOPERM" | "NOAUTH") => ProblemKind::Forbidden,
@@ -152,8 +152,8 @@ async fn replies(link: &mut Link, count: usize, output: &mut Output<'_>) -> Resu
         output.begin_reply();
         match translate::reply(link, output).await {
             Ok(()) => output.end_reply(),
-            Err(Broken::Closed) => output.replace_reply(UNANSWERED),
-            Err(Broken::Malformed) => return Err(Problem::unexpected_reply()),
+            Err(ReadError::Closed) => output.replace_reply(UNANSWERED),
+            Err(ReadError::Malformed) => return Err(Problem::unexpected_reply()),
         }
     }
     Ok(())
@@ -163,8 +163,8 @@ async fn replies(link: &mut Link, count: usize, output: &mut Output<'_>) -> Resu
 /// its own error gets the transaction's error.
 async fn execute(link: &mut Link, count: usize, output: &mut Output<'_>) -> Result<(), Problem> {
     let broken = |why| match why {
-        Broken::Malformed => Problem::unexpected_reply(),
-        Broken::Closed => Problem::new(
+        ReadError::Malformed => Problem::unexpected_reply(),
+        ReadError::Closed => Problem::new(
             ProblemKind::Unknown,
             "The node did not reply, so the transaction may have taken effect, or may do so \
              later. Read the keys before you retry.",

@@ -77,7 +77,7 @@ async fn serve_as(offer: Service, server: Arc<Server>, mut peer: Peer, stream: B
     peer.account = server.buffers.account();
     let peer = &Arc::new(peer);
     let progress = Arc::new(Progress::of(Arc::clone(peer)));
-    let _open = Open::new(Arc::clone(&server.client.stats));
+    let _open = ConnectionGuard::new(Arc::clone(&server.client.stats));
     let mut shut_down = pin!(shut_down(server.shutdown.clone()));
     let mut overdue = pin!(watchdog::overdue(server.time.clone(), Arc::clone(&progress)));
     let departure = Departure::new(server.client.clock.clone());
@@ -164,16 +164,16 @@ async fn shut_down(signal: Option<watch::Receiver<bool>>) {
 }
 
 /// A guard that counts a connection as open until it is dropped.
-struct Open(Arc<Stats>);
+struct ConnectionGuard(Arc<Stats>);
 
-impl Open {
+impl ConnectionGuard {
     fn new(stats: Arc<Stats>) -> Self {
         stats.connections.fetch_add(1, Ordering::Relaxed);
         Self(stats)
     }
 }
 
-impl Drop for Open {
+impl Drop for ConnectionGuard {
     fn drop(&mut self) {
         self.0.connections.fetch_sub(1, Ordering::Relaxed);
     }

@@ -16,7 +16,7 @@ use quorate_api::{AdminReply, AdminRequest, Figures, duration};
 use quorate_cluster::doctor::{Finding, Report, State, findings_in_metrics, rules};
 use serde_json::json;
 
-use crate::client::{Client, Through};
+use crate::client::{Client, RequestClient};
 use crate::error::Problem;
 use crate::peer::Peer;
 use crate::{answer, commands, query};
@@ -33,7 +33,10 @@ const MESSAGE_MS: u64 = 100;
 /// The delay that a member with a full disk reports.
 const FULL: Duration = Duration::from_secs(3600);
 
-async fn doctor(Through(client): Through, request: Request) -> Result<Response, Problem> {
+async fn doctor(
+    RequestClient(client): RequestClient,
+    request: Request,
+) -> Result<Response, Problem> {
     let (mut head, _) = request.into_parts();
     query::none(&head.uri)?;
     let (status, figures) = (client.status().await?, client.figures().await?);

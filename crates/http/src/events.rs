@@ -18,7 +18,7 @@ use quorate_api::{AdminReply, AdminRequest, Event, EventPlace};
 use serde::Serialize;
 
 use crate::answer;
-use crate::client::{Client, Through};
+use crate::client::{Client, RequestClient};
 use crate::error::Problem;
 use crate::query;
 
@@ -34,7 +34,10 @@ pub(crate) const COMMENT: &[u8] = b": still here\n\n";
 /// Tells a client how long to wait before it reconnects.
 pub(crate) const RETRY: &[u8] = b"retry: 1000\n\n";
 
-async fn events(Through(client): Through, request: Request) -> Result<Response, Problem> {
+async fn events(
+    RequestClient(client): RequestClient,
+    request: Request,
+) -> Result<Response, Problem> {
     let (head, _) = request.into_parts();
     let after = match query::after(&head.uri)? {
         Some(text) => Some(place(&text)?),

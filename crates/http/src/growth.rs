@@ -14,7 +14,7 @@ use quorate_api::{AdminReply, AdminRequest, Caution};
 use quorate_cluster::documents::changes::{Balance, Changes, Move};
 use serde::Deserialize;
 
-use crate::client::{Client, Through};
+use crate::client::{Client, RequestClient};
 use crate::error::Problem;
 use crate::prefix::{self, JsonPrefix};
 use crate::query::Parameters;
@@ -35,7 +35,7 @@ const GROW: &str =
     r#"{"shards":8,"prefixes":[{"prefix":"a:"}],"force":false}, where only shards is required"#;
 const SPLIT: &str = r#"{"slots":"100-199,5000"} or {"prefixes":[{"database":3}],"force":false}"#;
 
-async fn changes(Through(client): Through, uri: Uri) -> Result<Response, Problem> {
+async fn changes(RequestClient(client): RequestClient, uri: Uri) -> Result<Response, Problem> {
     query::none(&uri)?;
     match client.demand(AdminRequest::Shards(Order::Show)).await? {
         AdminReply::Layout(layout) => answer::json(&client, &Changes::from(&*layout)),
@@ -62,7 +62,7 @@ struct Grow {
     force: bool,
 }
 
-async fn grow(Through(client): Through, request: Request) -> Result<Response, Problem> {
+async fn grow(RequestClient(client): RequestClient, request: Request) -> Result<Response, Problem> {
     let (head, body) = request.into_parts();
     let dry_run = is_dry_run(&head.uri)?;
     let Grow { shards, prefixes, force } =
@@ -89,7 +89,10 @@ struct Split {
     force: Option<bool>,
 }
 
-async fn split(Through(client): Through, request: Request) -> Result<Response, Problem> {
+async fn split(
+    RequestClient(client): RequestClient,
+    request: Request,
+) -> Result<Response, Problem> {
     let (head, body) = request.into_parts();
     let dry_run = is_dry_run(&head.uri)?;
     let body: Split = json::read(&client, body, json::ADMIN_BYTES_MAX, SPLIT).await?;
@@ -108,7 +111,7 @@ async fn split(Through(client): Through, request: Request) -> Result<Response, P
     give(&client, if dry_run { Order::CheckSplit(slots) } else { Order::Split(slots) }).await
 }
 
-async fn balance(Through(client): Through, uri: Uri) -> Result<Response, Problem> {
+async fn balance(RequestClient(client): RequestClient, uri: Uri) -> Result<Response, Problem> {
     let dry_run = is_dry_run(&uri)?;
     match client.demand(AdminRequest::Balance { dry_run }).await? {
         AdminReply::Moves(all) => {
@@ -118,12 +121,12 @@ async fn balance(Through(client): Through, uri: Uri) -> Result<Response, Problem
     }
 }
 
-async fn cancel(Through(client): Through, uri: Uri) -> Result<Response, Problem> {
+async fn cancel(RequestClient(client): RequestClient, uri: Uri) -> Result<Response, Problem> {
     query::none(&uri)?;
     give(&client, Order::Cancel).await
 }
 
-async fn adopt(Through(client): Through, uri: Uri) -> Result<Response, Problem> {
+async fn adopt(RequestClient(client): RequestClient, uri: Uri) -> Result<Response, Problem> {
     if query::caution(&uri)? != Caution::Force {
         client.may_ask(&AdminRequest::Shards(Order::Adopt))?;
         return Err(Problem::bad(

@@ -18,7 +18,7 @@ use quorate_api::{Consistency, Error, Status};
 use quorate_cluster::documents::members::Leader;
 
 use crate::answer;
-use crate::client::{Client, Through};
+use crate::client::{Client, RequestClient};
 use crate::error::{Check, Problem, ProblemKind};
 
 /// A member that is unreachable for this long is considered down. A restarted node needs less time
@@ -51,7 +51,7 @@ const APPLY_LAG_MAX: u64 = 10_000;
 
 /// Serves the liveness check, which needs no quorum. It fails only if the node must be restarted,
 /// so an overloaded node counts as alive.
-async fn livez(Through(client): Through) -> Result<Response, Problem> {
+async fn livez(RequestClient(client): RequestClient) -> Result<Response, Problem> {
     match client.health().await {
         Ok(Status { role: Role::Stopped, stopped, .. }) => Err(gone(stopped).into()),
         Err(error @ Error::Stopped { .. }) => Err(error.into()),
@@ -68,7 +68,10 @@ fn gone(why: Option<String>) -> Error {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Probe;
 
-async fn readyz(Through(client): Through, request: Request) -> Result<Response, Problem> {
+async fn readyz(
+    RequestClient(client): RequestClient,
+    request: Request,
+) -> Result<Response, Problem> {
     let (head, _) = request.into_parts();
     if head.extensions.get::<Probe>().is_none() {
         return readiness(&client, &head.uri).await;

@@ -14,9 +14,9 @@ use axum::routing::get;
 use quorate_api::CommandId;
 use serde::Serialize;
 
-use self::sample::{Sample, Second};
+use self::sample::{Sample, SampleInterval};
 use crate::answer;
-use crate::client::{Client, Through};
+use crate::client::{Client, RequestClient};
 use crate::error::Problem;
 use crate::query::Parameters;
 
@@ -36,7 +36,7 @@ pub(crate) async fn keep(client: Arc<Client>) {
         if let Ok(now) = client.own_figures().await {
             let at = clock.now();
             if let Some((then, before)) = &last {
-                let second = Second { before, now: &now, length: at.since(*then) };
+                let second = SampleInterval { before, now: &now, length: at.since(*then) };
                 client.history.send_modify(|samples| samples.add(clock.wall_ms(), &second));
             }
             last = Some((at, now));
@@ -52,7 +52,7 @@ struct History<'a> {
 }
 
 #[expect(clippy::needless_pass_by_value, reason = "what the router hands to a handler")]
-fn history(Through(client): Through, uri: Uri) -> Ready<Result<Response, Problem>> {
+fn history(RequestClient(client): RequestClient, uri: Uri) -> Ready<Result<Response, Problem>> {
     ready(samples(&client, &uri))
 }
 

@@ -10,7 +10,7 @@ use axum::response::Response;
 use axum::routing::get;
 use serde_json::json;
 
-use crate::client::{Client, Through};
+use crate::client::{Client, RequestClient};
 use crate::error::{Problem, ProblemKind};
 use crate::{answer, dashboard};
 
@@ -33,7 +33,10 @@ pub(crate) fn routes() -> Router<Arc<Client>> {
 }
 
 #[expect(clippy::needless_pass_by_value, reason = "what the router hands to a handler")]
-fn index(Through(client): Through, headers: HeaderMap) -> Ready<Result<Response, Problem>> {
+fn index(
+    RequestClient(client): RequestClient,
+    headers: HeaderMap,
+) -> Ready<Result<Response, Problem>> {
     let response = dashboard::page_for(&headers).map_or_else(|| links(&client), Ok);
     ready(response.map(|mut response| {
         response.headers_mut().insert(header::VARY, HeaderValue::from_static("accept"));
@@ -62,7 +65,7 @@ fn links(client: &Client) -> Result<Response, Problem> {
     )
 }
 
-fn openapi(Through(client): Through) -> Ready<Response> {
+fn openapi(RequestClient(client): RequestClient) -> Ready<Response> {
     let document = OPENAPI.replace(VERSION_MARK, &client.version);
     ready(answer::content("application/json", document))
 }

@@ -14,7 +14,7 @@ use quorate_api::{CommandId, Consistency, Kind, Reply};
 use serde::Serialize;
 
 use crate::binary::Binary;
-use crate::client::{Client, Through};
+use crate::client::{Client, RequestClient};
 use crate::error::{Problem, ProblemKind};
 use crate::query::Parameters;
 use crate::{answer, rights};
@@ -70,7 +70,7 @@ struct Key {
     size: Option<i64>,
 }
 
-async fn list(Through(client): Through, uri: Uri) -> Result<Response, Problem> {
+async fn list(RequestClient(client): RequestClient, uri: Uri) -> Result<Response, Problem> {
     let known = [
         "db",
         "prefix",
@@ -126,7 +126,7 @@ fn hide_details(client: &Client, mut page: Page, has_type: bool) -> Result<Page,
     Ok(page)
 }
 
-async fn one(Through(client): Through, uri: Uri) -> Result<Response, Problem> {
+async fn one(RequestClient(client): RequestClient, uri: Uri) -> Result<Response, Problem> {
     let given = Parameters::of(&uri, &["db", "key", "consistency", "max_staleness"])?;
     let name = given
         .bytes("key")

@@ -13,7 +13,7 @@ use quorate_api::audit::AuditStats;
 use quorate_api::figures::{Figure, Kind, Labels, Value, seconds};
 use quorate_env::net::Certificate;
 
-use crate::client::{Client, Stats, Through};
+use crate::client::{Client, RequestClient, Stats};
 use crate::error::Problem;
 use crate::health::Probe;
 use crate::{answer, rights};
@@ -28,7 +28,10 @@ pub(crate) const KEY_DURATION: &str = "http_key_duration_seconds";
 
 const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
 
-async fn metrics(Through(client): Through, extensions: Extensions) -> Result<Response, Problem> {
+async fn metrics(
+    RequestClient(client): RequestClient,
+    extensions: Extensions,
+) -> Result<Response, Problem> {
     let figures = client.figures().await?;
     // The separate metrics port requires no login, so it never shows user names.
     let shows_users =

@@ -19,7 +19,7 @@ use quorate_api::{Error, Reply, Status};
 use quorate_cluster::plan::{Change, Layouts, Selection, WATCH_MAX};
 use serde::Deserialize;
 
-use crate::client::{Client, Through};
+use crate::client::{Client, RequestClient};
 use crate::error::{Problem, ProblemKind};
 use crate::peer::Peer;
 use crate::prefix::{self, JsonPrefix};
@@ -73,7 +73,7 @@ async fn caches(client: &Client, status: &Status) -> Result<PrefixSet, Problem> 
     PrefixSet::new(prefixes.into_iter().map(|it| (it, ()))).ok_or_else(Problem::unexpected_reply)
 }
 
-async fn plan(Through(client): Through, request: Request) -> Result<Response, Problem> {
+async fn plan(RequestClient(client): RequestClient, request: Request) -> Result<Response, Problem> {
     nodes::authorize(&client)?;
     let (head, body) = request.into_parts();
     query::none(&head.uri)?;

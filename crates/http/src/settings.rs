@@ -14,7 +14,7 @@ use quorate_api::{CommandId, Error};
 use serde::{Deserialize, Serialize};
 use tokio::sync::{mpsc, oneshot};
 
-use crate::client::{Client, Through};
+use crate::client::{Client, RequestClient};
 use crate::error::{Problem, ProblemKind};
 use crate::query::Parameters;
 use crate::{Server, answer, json, path, query};
@@ -68,7 +68,7 @@ pub struct Settings {
 
 /// A request to change a setting.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Changing {
+pub struct ChangeRequest {
     /// The name of the setting.
     pub name: String,
     /// The new value, or `None` to revert to the node's flags, environment and configuration file.
@@ -82,11 +82,11 @@ pub struct Changing {
 }
 
 /// A change, or `None` to list all settings, and the channel for the result.
-pub type Question = (Option<Changing>, oneshot::Sender<Result<Settings, String>>);
+pub type SettingsRequest = (Option<ChangeRequest>, oneshot::Sender<Result<Settings, String>>);
 
 impl Server {
     /// Routes future settings requests to `keeper`. Only the first call has an effect.
-    pub fn send_settings_to(&self, keeper: mpsc::Sender<Question>) {
+    pub fn send_settings_to(&self, keeper: mpsc::Sender<SettingsRequest>) {
         self.client.settings.get_or_init(|| keeper);
     }
 }
@@ -99,7 +99,7 @@ pub(crate) fn routes() -> Router<Arc<Client>> {
         .route("/v1/settings/{name}/reset", post(reset))
 }
 
-async fn all(Through(client): Through, uri: Uri) -> Result<Response, Problem> {
+async fn all(RequestClient(client): RequestClient, uri: Uri) -> Result<Response, Problem> {
     query::none(&uri)?;
     client.may_run(CommandId::Config, &[b"GET", b"*"])?;
     answer::json(&client, &ask(&client, None).await?)
@@ -111,7 +111,7 @@ struct Set {
     value: String,
 }
 
-async fn set(Through(client): Through, request: Request) -> Result<Response, Problem> {
+async fn set(RequestClient(client): RequestClient, request: Request) -> Result<Response, Problem> {
     let (head, body) = request.into_parts();
     client.may_run(CommandId::Config, &[b"SET", b"settings", b""])?;
     let expected = r#"{"value":"4gb"}, with the value in quotes"#;
@@ -119,7 +119,7 @@ async fn set(Through(client): Through, request: Request) -> Result<Response, Pro
     change(&client, &head.uri, Some(value)).await
 }
 
-async fn reset(Through(client): Through, uri: Uri) -> Result<Response, Problem> {
+async fn reset(RequestClient(client): RequestClient, uri: Uri) -> Result<Response, Problem> {
     client.may_run(CommandId::Config, &[b"SET", b"settings", b""])?;
     change(&client, &uri, None).await
 }
@@ -135,12 +135,13 @@ async fn change(client: &Client, uri: &Uri, value: Option<String>) -> Result<Res
         None => Record::new(Subject::Settings, "config|reset"),
     };
     let record = (!is_check).then(|| client.begin_record(record.on([&name]))).transpose()?;
-    let answer = ask(client, Some(Changing { name, value, is_check, is_forced, version })).await;
+    let answer =
+        ask(client, Some(ChangeRequest { name, value, is_check, is_forced, version })).await;
     record.unwrap_or_default().end(if answer.is_ok() { Outcome::Ok } else { Outcome::Failed });
     answer::json(client, &answer?)
 }
 
-async fn ask(client: &Client, changing: Option<Changing>) -> Result<Settings, Problem> {
+async fn ask(client: &Client, changing: Option<ChangeRequest>) -> Result<Settings, Problem> {
     let keeper = client.settings.get().ok_or_else(|| {
         let detail = "/v1/settings is unavailable, because this node is embedded in a program \
                       that controls its settings. Use CONFIG GET and CONFIG SET.";

@@ -13,7 +13,7 @@ use axum::routing::get;
 use bytes::Bytes;
 use quorate_api::{Reply, limits};
 
-use crate::client::{Client, Through};
+use crate::client::{Client, RequestClient};
 use crate::condition::{self, Condition, Freshness};
 use crate::error::{Problem, ProblemKind};
 use crate::{answer, body, idempotency, path, query};
@@ -28,7 +28,7 @@ const PREFIX: &str = "/v1/kv/";
 /// The header with the key's expiry time, in Unix milliseconds.
 const EXPIRES_AT: HeaderName = HeaderName::from_static("quorate-expires-at-ms");
 
-async fn read(Through(client): Through, request: Request) -> Result<Response, Problem> {
+async fn read(RequestClient(client): RequestClient, request: Request) -> Result<Response, Problem> {
     let (head, _) = request.into_parts();
     let key = path::rest(&head.uri, PREFIX)?;
     let consistency = query::consistency(&head.uri)?;
@@ -64,7 +64,7 @@ async fn read(Through(client): Through, request: Request) -> Result<Response, Pr
     Ok(response)
 }
 
-async fn put(Through(client): Through, request: Request) -> Result<Response, Problem> {
+async fn put(RequestClient(client): RequestClient, request: Request) -> Result<Response, Problem> {
     let (head, body) = request.into_parts();
     let key = path::rest(&head.uri, PREFIX)?;
     let ttl_ms = query::ttl_ms(&head.uri)?.unwrap_or(0).to_string();
@@ -74,9 +74,9 @@ async fn put(Through(client): Through, request: Request) -> Result<Response, Pro
     let Some(argument) = condition.argument() else { return Err(condition::failed(None)) };
     let held = body::read(&client, body, limits::VALUE_BYTES_MAX).await?;
     let parts = [b"KV.PUT", key.as_slice(), &held.bytes, argument.as_bytes(), ttl_ms.as_bytes()];
-    match Written::from(client.write(parts, idempotency).await?)? {
-        Written { done: false, revision } => Err(condition::failed(Some(revision))),
-        Written { done: true, revision } => {
+    match WriteResult::from(client.write(parts, idempotency).await?)? {
+        WriteResult { done: false, revision } => Err(condition::failed(Some(revision))),
+        WriteResult { done: true, revision } => {
             let created = condition == Condition::Absent;
             let status = if created { StatusCode::CREATED } else { StatusCode::NO_CONTENT };
             let mut response = answer::empty(status);
@@ -86,7 +86,10 @@ async fn put(Through(client): Through, request: Request) -> Result<Response, Pro
     }
 }
 
-async fn delete(Through(client): Through, request: Request) -> Result<Response, Problem> {
+async fn delete(
+    RequestClient(client): RequestClient,
+    request: Request,
+) -> Result<Response, Problem> {
     let (head, _) = request.into_parts();
     let key = path::rest(&head.uri, PREFIX)?;
     query::none(&head.uri)?;
@@ -94,10 +97,10 @@ async fn delete(Through(client): Through, request: Request) -> Result<Response, 
     let condition = Condition::of_delete(&head.headers)?;
     let Some(argument) = condition.argument() else { return Err(condition::failed(None)) };
     let parts = [b"KV.DELETE", key.as_slice(), argument.as_bytes()];
-    match Written::from(client.write(parts, idempotency).await?)? {
-        Written { done: true, .. } => Ok(answer::empty(StatusCode::NO_CONTENT)),
-        Written { .. } if condition == Condition::None => Err(absent()),
-        Written { revision, .. } => Err(condition::failed(Some(revision))),
+    match WriteResult::from(client.write(parts, idempotency).await?)? {
+        WriteResult { done: true, .. } => Ok(answer::empty(StatusCode::NO_CONTENT)),
+        WriteResult { .. } if condition == Condition::None => Err(absent()),
+        WriteResult { revision, .. } => Err(condition::failed(Some(revision))),
     }
 }
 
@@ -165,12 +168,12 @@ impl FoundValue {
 
 /// The result of `KV.PUT` and `KV.DELETE`. The revision is the new one, or the one that did not
 /// match the condition.
-struct Written {
+struct WriteResult {
     done: bool,
     revision: u64,
 }
 
-impl Written {
+impl WriteResult {
     fn from(reply: Reply) -> Result<Self, Problem> {
         let Reply::Array(fields) = reply else { return Err(Problem::unexpected_reply()) };
         let [Reply::Int(done @ 0..=1), Reply::Int(revision)] = *fields else {

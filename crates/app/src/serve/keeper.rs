@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use quorate_api::audit::{Audit, Outcome, Record, Subject};
 use quorate_env::Mono;
-use quorate_http::settings::{Change, Changing, Question, Settings as Answer};
+use quorate_http::settings::{Change, ChangeRequest, Settings as Answer, SettingsRequest};
 use quorate_node::cluster_settings::Updates;
 use tokio::sync::{mpsc, oneshot, watch};
 
@@ -72,7 +72,7 @@ enum Event {
     Hangup,
     Updates,
     RetryStore,
-    Question(Question),
+    Question(SettingsRequest),
 }
 
 /// Where a change comes from.
@@ -204,7 +204,7 @@ impl Keeper {
         }
     }
 
-    async fn run(mut self, mut questions: mpsc::Receiver<Question>) {
+    async fn run(mut self, mut questions: mpsc::Receiver<SettingsRequest>) {
         self.adopt_updates().await;
         while let Some(event) = self.next_event(&mut questions).await {
             match event {
@@ -231,7 +231,10 @@ impl Keeper {
         }
     }
 
-    async fn next_event(&mut self, questions: &mut mpsc::Receiver<Question>) -> Option<Event> {
+    async fn next_event(
+        &mut self,
+        questions: &mut mpsc::Receiver<SettingsRequest>,
+    ) -> Option<Event> {
         let clock = &self.running.env.clock;
         let timer = |at: Mono| clock.sleep(at.0.saturating_sub(clock.now().0));
         let mut retry_store = self.retry_store_at.map(timer);
@@ -282,8 +285,8 @@ impl Keeper {
         Ok(())
     }
 
-    async fn set(&mut self, changing: Changing) -> Result<Answer, String> {
-        let changing = Changing { name: live::name_of(&changing.name), ..changing };
+    async fn set(&mut self, changing: ChangeRequest) -> Result<Answer, String> {
+        let changing = ChangeRequest { name: live::name_of(&changing.name), ..changing };
         self.check_update(&changing)?;
         self.apply(&changing, Origin::Client).await?;
         let mut warning = None;
@@ -300,8 +303,8 @@ impl Keeper {
 
     /// Validates a change and, unless it is only a check, puts it into effect. Updates from other
     /// members pass the same checks as requests, so they can't name a file either.
-    async fn apply(&mut self, changing: &Changing, origin: Origin) -> Result<(), String> {
-        let Changing { name, value, .. } = changing;
+    async fn apply(&mut self, changing: &ChangeRequest, origin: Origin) -> Result<(), String> {
+        let ChangeRequest { name, value, .. } = changing;
         listing::check_change(name, self.setting(name).map(|setting| setting.change))?;
         let refused = |why| format!("{name} is {:?}: {why}", value.as_deref().unwrap_or_default());
         let text = value.as_deref().map(|it| live::for_config(name, it)).transpose();

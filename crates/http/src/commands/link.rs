@@ -14,7 +14,7 @@ const READ_BYTES: usize = 16 * 1024;
 
 /// The reason why a reply could not be read.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Broken {
+pub(super) enum ReadError {
     Closed,
     Malformed,
 }
@@ -41,13 +41,13 @@ impl Link {
     }
 
     /// Reads the next RESP line, and returns its type byte and the rest.
-    pub(super) async fn line(&mut self) -> Result<(u8, Bytes), Broken> {
+    pub(super) async fn line(&mut self) -> Result<(u8, Bytes), ReadError> {
         let mut searched = 0;
         loop {
             if let Some(at) = self.unread.iter().skip(searched).position(|byte| *byte == b'\n') {
                 let line = self.unread.split_to(searched + at + 1).freeze();
                 let [kind, rest @ .., b'\r', b'\n'] = &line[..] else {
-                    return Err(Broken::Malformed);
+                    return Err(ReadError::Malformed);
                 };
                 return Ok((*kind, line.slice_ref(rest)));
             }
@@ -57,23 +57,23 @@ impl Link {
     }
 
     /// Reads a status or error reply, and returns the message if it is an error.
-    pub(super) async fn error(&mut self) -> Result<Option<String>, Broken> {
+    pub(super) async fn error(&mut self) -> Result<Option<String>, ReadError> {
         match self.line().await? {
             (b'+', _) => Ok(None),
             (b'-', text) => Ok(Some(String::from_utf8_lossy(&text).into_owned())),
-            _ => Err(Broken::Malformed),
+            _ => Err(ReadError::Malformed),
         }
     }
 
     /// The next bytes: at least one, and at most `most`.
-    pub(super) async fn bytes(&mut self, most: usize) -> Result<Bytes, Broken> {
+    pub(super) async fn bytes(&mut self, most: usize) -> Result<Bytes, ReadError> {
         if self.unread.is_empty() {
             self.read().await?;
         }
         Ok(self.unread.split_to(most.min(self.unread.len())).freeze())
     }
 
-    async fn read(&mut self) -> Result<(), Broken> {
+    async fn read(&mut self) -> Result<(), ReadError> {
         yield_now().await;
         self.unread.reserve(READ_BYTES);
         poll_fn(|cx| {
@@ -86,7 +86,7 @@ impl Link {
                 }
             }
             pin!(self.stream.read_buf(&mut self.unread)).poll(cx).map(|read| match read {
-                Ok(0) | Err(_) => Err(Broken::Closed),
+                Ok(0) | Err(_) => Err(ReadError::Closed),
                 Ok(_) => Ok(()),
             })
         })

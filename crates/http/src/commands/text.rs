@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use quorate_api::Error;
 
-use super::link::{Broken, Link};
+use super::link::{Link, ReadError};
 use crate::client::Client;
 use crate::error::Problem;
 use crate::peer::Peer;
@@ -35,11 +35,11 @@ pub(crate) async fn read_text(
     Ok(String::from_utf8_lossy(text).into_owned())
 }
 
-fn unanswered(broken: Broken) -> Problem {
+fn unanswered(broken: ReadError) -> Problem {
     match broken {
-        Broken::Closed => {
+        ReadError::Closed => {
             Error::not_applied("the node is stopping, or the user's permissions changed").into()
         }
-        Broken::Malformed => Problem::unexpected_reply(),
+        ReadError::Malformed => Problem::unexpected_reply(),
     }
 }

@@ -4,7 +4,7 @@
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use quorate_env::tasks::yield_now;
 
-use super::link::{Broken, Link};
+use super::link::{Link, ReadError};
 use super::output::Output;
 
 /// The largest integer that a JavaScript number represents exactly.
@@ -15,19 +15,19 @@ const PIECE_BYTES: usize = 3 * 8 * 1024;
 const FORMAT_BYTES: usize = 4;
 
 /// An array or map that is still being translated. For a map, both keys and values are counted.
-struct Open {
+struct OpenContainer {
     is_map: bool,
     done: usize,
     all: usize,
 }
 
 /// Reads one reply and writes it.
-pub(super) async fn reply(link: &mut Link, output: &mut Output<'_>) -> Result<(), Broken> {
+pub(super) async fn reply(link: &mut Link, output: &mut Output<'_>) -> Result<(), ReadError> {
     let mut open = Vec::new();
     loop {
         let (kind, line) = link.line().await?;
         let text = String::from_utf8_lossy(&line);
-        let length = || text.parse::<usize>().map_err(|_| Broken::Malformed);
+        let length = || text.parse::<usize>().map_err(|_| ReadError::Malformed);
         match kind {
             b'_' => output.put("null"),
             b'#' => output.put(if text == "t" { "true" } else { "false" }),
@@ -45,10 +45,10 @@ pub(super) async fn reply(link: &mut Link, output: &mut Output<'_>) -> Result<()
             b'*' | b'~' | b'%' => {
                 let is_map = kind == b'%';
                 output.put(if is_map { r#"{"map":[["# } else { "[" });
-                open.push(Open { is_map, done: 0, all: length()? << u8::from(is_map) });
+                open.push(OpenContainer { is_map, done: 0, all: length()? << u8::from(is_map) });
                 continue;
             }
-            _ => return Err(Broken::Malformed),
+            _ => return Err(ReadError::Malformed),
         }
         // One value may end several arrays and maps.
         loop {
@@ -71,7 +71,7 @@ async fn string(
     length: usize,
     skipped: usize,
     output: &mut Output<'_>,
-) -> Result<(), Broken> {
+) -> Result<(), ReadError> {
     let reserved = output.reserve(length);
     let mut bytes = Vec::with_capacity(if reserved.is_some() { length } else { 0 });
     let mut missing = length;
@@ -97,7 +97,7 @@ async fn string(
     }
     output.put("\"");
     for piece in pieces_of_text(bytes) {
-        output.put_escaped(str::from_utf8(piece).map_err(|_| Broken::Malformed)?);
+        output.put_escaped(str::from_utf8(piece).map_err(|_| ReadError::Malformed)?);
         pause_after(piece.len()).await;
     }
     output.put("\"");

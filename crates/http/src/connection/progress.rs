@@ -35,7 +35,7 @@ pub(super) struct Progress {
 
 /// A snapshot of a connection's activity counters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Sight {
+pub(super) struct ActivitySnapshot {
     /// Bytes read and written.
     pub(super) moved: u64,
     /// Requests whose head has arrived.
@@ -53,14 +53,14 @@ impl Progress {
         Self { peer, ..Self::default() }
     }
 
-    pub(super) fn look(&self) -> Sight {
+    pub(super) fn look(&self) -> ActivitySnapshot {
         let is_open_ended = self.peer.is_open_ended();
         let answering = is_open_ended || self.answering.load(Ordering::Relaxed);
         let in_head = !is_open_ended && self.in_head.load(Ordering::Relaxed);
         // An open-ended response may stay idle indefinitely, but the client must read what is sent.
         let waits_for_client = self.wants_body.load(Ordering::Relaxed)
             || is_open_ended && self.unread.load(Ordering::Relaxed);
-        Sight {
+        ActivitySnapshot {
             moved: self.moved.load(Ordering::Relaxed),
             requests: self.requests.load(Ordering::Relaxed),
             in_head,

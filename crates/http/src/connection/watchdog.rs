@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use quorate_env::Clock;
 
-use super::progress::{Progress, Sight};
+use super::progress::{ActivitySnapshot, Progress};
 
 /// The time limits of a connection; see [`crate::Options`].
 #[derive(Clone)]
@@ -25,7 +25,7 @@ pub(crate) struct TimeLimits {
 /// Resolves when the connection has timed out. Never resolves if there are no `limits`.
 pub(super) async fn overdue(limits: Option<TimeLimits>, progress: Arc<Progress>) {
     let Some(TimeLimits { clock, head, stuck, unused }) = limits else { return pending().await };
-    let most = |sight: Sight| if sight.between_requests { unused } else { stuck };
+    let most = |sight: ActivitySnapshot| if sight.between_requests { unused } else { stuck };
     let mut before = progress.look();
     let mut still_since = clock.now();
     loop {

@@ -14,7 +14,7 @@ use quorate_api::{AdminReply, AdminRequest, Caution, OwnedCall};
 use serde::{Deserialize, Serialize};
 
 use crate::body::HeldBody;
-use crate::client::{Client, Through, command};
+use crate::client::{Client, RequestClient, command};
 use crate::error::{Problem, ProblemKind};
 use crate::{answer, idempotency, json, member, path, query};
 
@@ -33,7 +33,7 @@ const PAIRS: &str = r#"an object of strings, like {"key":"value"}"#;
 const JOIN: &str = r#"{"addr":"host:port","id":"name"}, where id is optional"#;
 const LEAVE: &str = r#"{"addr":"host:port"}"#;
 
-async fn set(Through(client): Through, request: Request) -> Result<Response, Problem> {
+async fn set(RequestClient(client): RequestClient, request: Request) -> Result<Response, Problem> {
     let (head, body) = request.into_parts();
     query::none(&head.uri)?;
     let idempotency = idempotency::of(&head.headers)?;
@@ -53,13 +53,16 @@ fn mset(held: &HeldBody) -> Result<Option<OwnedCall>, Problem> {
     (!pairs.is_empty()).then(|| command(std::iter::once("MSET").chain(arguments))).transpose()
 }
 
-async fn read(Through(client): Through, uri: Uri) -> Result<Response, Problem> {
+async fn read(RequestClient(client): RequestClient, uri: Uri) -> Result<Response, Problem> {
     let key = path::text(path::segment(&uri, "/key/")?)?;
     let shape = |key, value| std::collections::BTreeMap::from([(key, value)]);
     super::get(&client, key, query::loose_consistency(&uri)?, shape).await
 }
 
-async fn delete(Through(client): Through, request: Request) -> Result<Response, Problem> {
+async fn delete(
+    RequestClient(client): RequestClient,
+    request: Request,
+) -> Result<Response, Problem> {
     let (head, _) = request.into_parts();
     query::none(&head.uri)?;
     let key = path::segment(&head.uri, "/key/")?;
@@ -74,7 +77,11 @@ struct Join {
     id: Option<String>,
 }
 
-async fn join(Through(client): Through, uri: Uri, body: Body) -> Result<Response, Problem> {
+async fn join(
+    RequestClient(client): RequestClient,
+    uri: Uri,
+    body: Body,
+) -> Result<Response, Problem> {
     query::none(&uri)?;
     let Join { addr, id } = json::read(&client, body, json::ADMIN_BYTES_MAX, JOIN).await?;
     client.change(member::join(id, addr)?).await?;
@@ -87,7 +94,11 @@ struct Leave {
     addr: String,
 }
 
-async fn leave(Through(client): Through, uri: Uri, body: Body) -> Result<Response, Problem> {
+async fn leave(
+    RequestClient(client): RequestClient,
+    uri: Uri,
+    body: Body,
+) -> Result<Response, Problem> {
     query::none(&uri)?;
     let Leave { addr } = json::read(&client, body, json::ADMIN_BYTES_MAX, LEAVE).await?;
     if addr.is_empty() {
@@ -117,7 +128,7 @@ struct View<'a> {
     followers: Vec<Node<'a>>,
 }
 
-async fn status(Through(client): Through) -> Result<Response, Problem> {
+async fn status(RequestClient(client): RequestClient) -> Result<Response, Problem> {
     let status = client.status().await?;
     let leads = |member: &&MemberStatus| status.leader != 0 && member.node == status.leader;
     let view = View {
@@ -128,7 +139,7 @@ async fn status(Through(client): Through) -> Result<Response, Problem> {
     answer::json(&client, &view)
 }
 
-async fn log_entry(Through(client): Through, uri: Uri) -> Result<Response, Problem> {
+async fn log_entry(RequestClient(client): RequestClient, uri: Uri) -> Result<Response, Problem> {
     let index = uri.path().strip_prefix("/xdr/log/").and_then(|index| index.parse().ok());
     let Some(index) = index else {
         return Err(Problem::bad("The log index must be a number, as in /xdr/log/12."));

@@ -13,7 +13,7 @@ use axum::routing::{get, post};
 use serde::{Deserialize, Serialize};
 
 use crate::body::HeldBody;
-use crate::client::{Client, Through, command};
+use crate::client::{Client, RequestClient, command};
 use crate::error::Problem;
 use crate::{answer, idempotency, json, member, path, query};
 
@@ -36,7 +36,7 @@ struct Pair {
     val: String,
 }
 
-async fn set(Through(client): Through, request: Request) -> Result<Response, Problem> {
+async fn set(RequestClient(client): RequestClient, request: Request) -> Result<Response, Problem> {
     let (head, body) = request.into_parts();
     query::none(&head.uri)?;
     let idempotency = idempotency::of(&head.headers)?;
@@ -50,12 +50,15 @@ async fn set(Through(client): Through, request: Request) -> Result<Response, Pro
     Ok(answer::done())
 }
 
-async fn read(Through(client): Through, uri: Uri) -> Result<Response, Problem> {
+async fn read(RequestClient(client): RequestClient, uri: Uri) -> Result<Response, Problem> {
     let key = path::text(path::third_segment(&uri)?)?;
     super::get(&client, key, query::loose_consistency(&uri)?, |key, val| Pair { key, val }).await
 }
 
-async fn delete(Through(client): Through, request: Request) -> Result<Response, Problem> {
+async fn delete(
+    RequestClient(client): RequestClient,
+    request: Request,
+) -> Result<Response, Problem> {
     let (head, _) = request.into_parts();
     query::none(&head.uri)?;
     let key = path::third_segment(&head.uri)?;
@@ -69,7 +72,11 @@ struct Join {
     addr: String,
 }
 
-async fn join(Through(client): Through, uri: Uri, body: Body) -> Result<Response, Problem> {
+async fn join(
+    RequestClient(client): RequestClient,
+    uri: Uri,
+    body: Body,
+) -> Result<Response, Problem> {
     query::none(&uri)?;
     let Join { addr } = json::read(&client, body, json::ADMIN_BYTES_MAX, JOIN).await?;
     client.change(member::join(None, addr)?).await?;

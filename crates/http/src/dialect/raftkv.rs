@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::body::HeldBody;
 use crate::charged::WhenFull;
-use crate::client::{Client, Through, command};
+use crate::client::{Client, RequestClient, command};
 use crate::error::Problem;
 use crate::{answer, idempotency, json, member, path, query};
 
@@ -34,7 +34,7 @@ struct Value {
     value: String,
 }
 
-async fn set(Through(client): Through, request: Request) -> Result<Response, Problem> {
+async fn set(RequestClient(client): RequestClient, request: Request) -> Result<Response, Problem> {
     let (head, body) = request.into_parts();
     query::none(&head.uri)?;
     let key = path::segment_then_slash(&head.uri, "/keys/")?;
@@ -51,7 +51,7 @@ async fn set(Through(client): Through, request: Request) -> Result<Response, Pro
     Ok(answer)
 }
 
-async fn read(Through(client): Through, uri: Uri) -> Result<Response, Problem> {
+async fn read(RequestClient(client): RequestClient, uri: Uri) -> Result<Response, Problem> {
     let key = path::text(path::segment_then_slash(&uri, "/keys/")?)?;
     super::get(&client, key, query::loose_consistency(&uri)?, |_, value| Value { value }).await
 }
@@ -62,7 +62,11 @@ struct Join {
     address: String,
 }
 
-async fn join(Through(client): Through, uri: Uri, body: Body) -> Result<Response, Problem> {
+async fn join(
+    RequestClient(client): RequestClient,
+    uri: Uri,
+    body: Body,
+) -> Result<Response, Problem> {
     query::none(&uri)?;
     let Join { address } = json::read(&client, body, json::ADMIN_BYTES_MAX, JOIN).await?;
     client.change(member::join(None, address)?).await?;

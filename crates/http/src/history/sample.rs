@@ -72,13 +72,13 @@ impl Serialize for Name {
 }
 
 /// The metrics at the start and the end of a sampling interval, which may exceed one second.
-pub(crate) struct Second<'a> {
+pub(crate) struct SampleInterval<'a> {
     pub(crate) before: &'a Figures,
     pub(crate) now: &'a Figures,
     pub(crate) length: Duration,
 }
 
-impl Second<'_> {
+impl SampleInterval<'_> {
     /// Returns the increase of a counter per second. A nonzero increase is never rounded to 0.
     fn rate(&self, count: impl Fn(&Figures) -> Option<u64>) -> u64 {
         let [before, now] = [self.before, self.now].map(|it| count(it).unwrap_or_default());
@@ -119,7 +119,7 @@ impl Samples {
     }
 
     /// Adds the `second` that ends at `at_ms`.
-    pub(crate) fn add(&mut self, at_ms: u64, second: &Second<'_>) {
+    pub(crate) fn add(&mut self, at_ms: u64, second: &SampleInterval<'_>) {
         let sample = self.sample(at_ms, second);
         // The wall clock may have been set back.
         self.0.truncate(self.0.partition_point(|sample| sample.at_ms < at_ms));
@@ -129,7 +129,7 @@ impl Samples {
         self.0.push_back(sample);
     }
 
-    fn sample(&self, at_ms: u64, second: &Second<'_>) -> Sample {
+    fn sample(&self, at_ms: u64, second: &SampleInterval<'_>) -> Sample {
         let now = second.now;
         let sum = |names: &[&str]| names.iter().filter_map(|name| now.sum(name)).sum::<u64>();
         let of_all = |name| now.numbers_of_all::<u64>(name).map(|(_, it)| it).sum::<u64>();
@@ -168,7 +168,7 @@ impl Samples {
         }
     }
 
-    fn members(&self, second: &Second<'_>) -> Box<[Member]> {
+    fn members(&self, second: &SampleInterval<'_>) -> Box<[Member]> {
         let member = |id: &str| {
             let lags = second.now.numbers_of_all::<u64>("member_lag_entries");
             let lag =
@@ -215,7 +215,7 @@ mod tests {
     /// Returns the read rate and the p99 latency in milliseconds of a two-second interval.
     fn sample(before: &Figures, now: &Figures) -> (Value, Option<u64>) {
         let mut samples = Samples::default();
-        samples.add(1, &Second { before, now, length: Duration::from_secs(2) });
+        samples.add(1, &SampleInterval { before, now, length: Duration::from_secs(2) });
         let sample = json!(samples.after(0)[0]);
         (sample["reads"].clone(), sample["latency_p99_us"].as_u64().map(|us| us / 1000))
     }
@@ -233,7 +233,7 @@ mod tests {
     #[test]
     fn a_quarter_of_an_hour_is_kept_in_the_order_of_the_wall_clock() {
         let (mut samples, none) = (Samples::default(), Figures::default());
-        let second = Second { before: &none, now: &none, length: Duration::from_secs(1) };
+        let second = SampleInterval { before: &none, now: &none, length: Duration::from_secs(1) };
         let times = |samples: &Samples| Vec::from_iter(samples.after(0).iter().map(|it| it.at_ms));
         (1..=1000).for_each(|at_ms| samples.add(at_ms, &second));
         assert_eq!(times(&samples), Vec::from_iter(101..=1000));

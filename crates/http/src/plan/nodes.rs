@@ -23,7 +23,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use tokio::sync::oneshot;
 
-use crate::client::{Client, LARGE_BYTES, Through};
+use crate::client::{Client, LARGE_BYTES, RequestClient};
 use crate::error::{Problem, ProblemKind};
 use crate::server::relay;
 use crate::{answer, json, query, rights};
@@ -80,7 +80,10 @@ async fn sleep_while_open<T>(timer: impl Future<Output = ()>, sender: &mut onesh
 }
 
 /// Handles a message from the coordinating node.
-pub(super) async fn serve(Through(client): Through, request: Request) -> Result<Response, Problem> {
+pub(super) async fn serve(
+    RequestClient(client): RequestClient,
+    request: Request,
+) -> Result<Response, Problem> {
     authorize(&client)?;
     query::none(request.uri())?;
     let expected = "a request to /v1/cluster/shards/plan instead";

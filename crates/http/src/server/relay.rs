@@ -29,7 +29,7 @@ use tower::ServiceExt as _;
 
 use super::Server;
 use crate::charged;
-use crate::client::{Client, Through};
+use crate::client::{Client, RequestClient};
 use crate::error::{Problem, ProblemKind};
 use crate::peer::Peer;
 use crate::{body, connection, path};
@@ -101,7 +101,10 @@ impl Server {
     }
 }
 
-async fn answer(Through(client): Through, request: Request) -> Result<Response, Problem> {
+async fn answer(
+    RequestClient(client): RequestClient,
+    request: Request,
+) -> Result<Response, Problem> {
     let (mut head, body) = request.into_parts();
     let target = head.uri.path_and_query().and_then(|it| it.as_str().strip_prefix(PREFIX));
     let (name, rest) = target.and_then(|it| it.split_once('/')).unwrap_or_default();

@@ -6,15 +6,15 @@ use quorate_api::buffers::{Charge, Pool};
 use quorate_api::handle::Request;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use super::limits::{Hands, pass};
+use super::limits::{ManualClock, pass};
 use super::node::Node;
 use super::world::{Answer, World, run, yields};
 use crate::Options;
 
 const POOL_BYTES: usize = 200_000;
 
-fn small_world() -> (World, Pool, Hands) {
-    let (pool, hands) = (Pool::with_limit(POOL_BYTES), Hands::default());
+fn small_world() -> (World, Pool, ManualClock) {
+    let (pool, hands) = (Pool::with_limit(POOL_BYTES), ManualClock::default());
     let options =
         Options { buffers: pool.clone(), clock: Some(Arc::new(hands.clone())), ..Options::new("") };
     let node = Node::new().with(b"large", &vec![0; POOL_BYTES]).with(b"small", b"v");
@@ -103,7 +103,7 @@ fn a_write_stays_charged_while_it_waits_and_is_withdrawn_when_its_client_closes(
 #[test]
 fn a_half_closed_client_gets_its_whole_response_however_late() {
     let (pipes, mut opened) = tokio::sync::mpsc::channel(1);
-    let (hands, mut response) = (Hands::default(), Vec::new());
+    let (hands, mut response) = (ManualClock::default(), Vec::new());
     let options =
         Options { pipes: Some(pipes), clock: Some(Arc::new(hands.clone())), ..Options::new("") };
     let request = b"POST /v1/commands HTTP/1.1\r\nHost: localhost\r\nContent-Length: 23\r\n\r\n\

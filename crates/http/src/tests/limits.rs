@@ -73,9 +73,9 @@ fn more_pairs_than_one_command_takes_are_bad() {
 
 /// A manual clock that the test advances in seconds.
 #[derive(Clone, Default)]
-pub(super) struct Hands(Arc<AtomicU64>);
+pub(super) struct ManualClock(Arc<AtomicU64>);
 
-impl Clock for Hands {
+impl Clock for ManualClock {
     fn now(&self) -> Mono {
         Mono(Duration::from_secs(self.0.load(Ordering::Relaxed)))
     }
@@ -91,15 +91,15 @@ impl Clock for Hands {
     }
 }
 
-pub(super) fn timed() -> (World, Hands) {
-    let hands = Hands::default();
+pub(super) fn timed() -> (World, ManualClock) {
+    let hands = ManualClock::default();
     let clock: Arc<dyn Clock> = Arc::new(hands.clone());
     let options = Options { clock: Some(clock), ..Options::new("") };
     (World::with(Node::new(), options), hands)
 }
 
 /// Lets `seconds` pass one by one, and lets all tasks run after each.
-pub(super) async fn pass(hands: &Hands, seconds: u64) {
+pub(super) async fn pass(hands: &ManualClock, seconds: u64) {
     for _ in 0..seconds {
         hands.0.fetch_add(1, Ordering::Relaxed);
         yields(10).await;

@@ -5,7 +5,7 @@ use quorate_api::limits;
 use quorate_env::Clock;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream};
 
-use super::limits::{Hands, pass, timed};
+use super::limits::{ManualClock, pass, timed};
 use super::world::{Answer, yields};
 
 /// More than the buffers between client and server can hold.
@@ -61,7 +61,7 @@ fn a_refused_client_that_never_stops_is_hung_up_on() {
 
 #[test]
 fn a_refused_client_that_does_nothing_is_hung_up_on_after_a_while() {
-    let (mut world, hands): (_, Hands) = timed();
+    let (mut world, hands): (_, ManualClock) = timed();
     let request = head("PUT /nowhere", BODY.len());
     world.talk(async |mut stream| {
         stream.write_all(&request).await.unwrap();

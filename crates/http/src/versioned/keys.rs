@@ -16,7 +16,7 @@ use serde::Serialize;
 use super::shapes::{self, Key, Number};
 use super::write;
 use crate::binary::Binary;
-use crate::client::{Client, Through};
+use crate::client::{Client, RequestClient};
 use crate::condition::{self, Condition, Freshness};
 use crate::error::Problem;
 use crate::query::{self, Parameters};
@@ -40,7 +40,10 @@ struct Page {
     next: Option<Binary>,
 }
 
-pub(super) async fn list(Through(client): Through, uri: Uri) -> Result<Response, Problem> {
+pub(super) async fn list(
+    RequestClient(client): RequestClient,
+    uri: Uri,
+) -> Result<Response, Problem> {
     let known =
         ["prefix", "after", "limit", "revision", "keys_only", "consistency", "max_staleness"];
     let given = Parameters::of(&uri, &known)?;
@@ -73,7 +76,10 @@ pub(super) async fn list(Through(client): Through, uri: Uri) -> Result<Response,
     answer::json_of(&client, reply, shape).await
 }
 
-pub(super) async fn read(Through(client): Through, request: Request) -> Result<Response, Problem> {
+pub(super) async fn read(
+    RequestClient(client): RequestClient,
+    request: Request,
+) -> Result<Response, Problem> {
     let (head, _) = request.into_parts();
     let range = KeyRange::key(path::rest(&head.uri, PREFIX)?);
     let given = Parameters::of(&head.uri, &["revision", "consistency", "max_staleness"])?;
@@ -105,7 +111,10 @@ pub(super) async fn read(Through(client): Through, request: Request) -> Result<R
     Ok(response)
 }
 
-pub(super) async fn put(Through(client): Through, request: Request) -> Result<Response, Problem> {
+pub(super) async fn put(
+    RequestClient(client): RequestClient,
+    request: Request,
+) -> Result<Response, Problem> {
     let (head, body) = request.into_parts();
     let key = Bytes::from(path::rest(&head.uri, PREFIX)?);
     let lease = Parameters::of(&head.uri, &["lease"])?.number("lease", i64::MIN..=i64::MAX)?;
@@ -125,7 +134,7 @@ pub(super) async fn put(Through(client): Through, request: Request) -> Result<Re
 }
 
 pub(super) async fn delete(
-    Through(client): Through,
+    RequestClient(client): RequestClient,
     request: Request,
 ) -> Result<Response, Problem> {
     let (head, _) = request.into_parts();

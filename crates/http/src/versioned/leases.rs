@@ -15,7 +15,7 @@ use serde_json::json;
 use super::shapes::Number;
 use super::{write, written};
 use crate::binary::Binary;
-use crate::client::Through;
+use crate::client::RequestClient;
 use crate::error::Problem;
 use crate::query::{self, Parameters};
 use crate::{answer, json};
@@ -75,7 +75,10 @@ fn renewed(lease: &LeaseResponse) -> Response {
     written(&json!({ "id": Number(lease.id), "ttl": lease.ttl }))
 }
 
-pub(super) async fn grant(Through(client): Through, request: Request) -> Result<Response, Problem> {
+pub(super) async fn grant(
+    RequestClient(client): RequestClient,
+    request: Request,
+) -> Result<Response, Problem> {
     let (head, body) = request.into_parts();
     query::none(&head.uri)?;
     let expected = r#"{"ttl":30}, in seconds"#;
@@ -86,7 +89,10 @@ pub(super) async fn grant(Through(client): Through, request: Request) -> Result<
     Ok(response)
 }
 
-pub(super) async fn keep_alive(Through(client): Through, uri: Uri) -> Result<Response, Problem> {
+pub(super) async fn keep_alive(
+    RequestClient(client): RequestClient,
+    uri: Uri,
+) -> Result<Response, Problem> {
     query::none(&uri)?;
     // Ignore any Idempotency-Key: a stored reply would report a TTL that the lease no longer has.
     let request = LeaseKeepAlive { id: id(&uri)? };
@@ -98,7 +104,7 @@ pub(super) async fn keep_alive(Through(client): Through, uri: Uri) -> Result<Res
 }
 
 pub(super) async fn revoke(
-    Through(client): Through,
+    RequestClient(client): RequestClient,
     request: Request,
 ) -> Result<Response, Problem> {
     let (head, _) = request.into_parts();
@@ -107,7 +113,10 @@ pub(super) async fn revoke(
     Ok(answer::empty(StatusCode::NO_CONTENT))
 }
 
-pub(super) async fn describe(Through(client): Through, uri: Uri) -> Result<Response, Problem> {
+pub(super) async fn describe(
+    RequestClient(client): RequestClient,
+    uri: Uri,
+) -> Result<Response, Problem> {
     let given = Parameters::of(&uri, &["keys", "consistency", "max_staleness"])?;
     let request = LeaseTimeToLive { id: id(&uri)?, keys: given.is_on("keys")? };
     let reply = client.versioned_reply(request.call(), given.consistency()?, None).await?;
@@ -122,7 +131,10 @@ pub(super) async fn describe(Through(client): Through, uri: Uri) -> Result<Respo
     answer::json_of(&client, reply, shape).await
 }
 
-pub(super) async fn list(Through(client): Through, uri: Uri) -> Result<Response, Problem> {
+pub(super) async fn list(
+    RequestClient(client): RequestClient,
+    uri: Uri,
+) -> Result<Response, Problem> {
     let reply = client.versioned_reply(LeaseList.call(), query::consistency(&uri)?, None).await?;
     let shape = |reply| {
         Ok(Leases { leases: LeaseList::parse(reply)?.leases.into_iter().map(Number).collect() })

@@ -22,7 +22,7 @@ use serde_json::json;
 use super::shapes::{Key, Number};
 use super::{open_ended, write, written};
 use crate::binary::Binary;
-use crate::client::{Client, Through};
+use crate::client::{Client, RequestClient};
 use crate::error::{Problem, ProblemKind};
 use crate::query::{self, Parameters};
 use crate::{answer, body, duration, path};
@@ -76,7 +76,7 @@ fn lease(given: &Parameters) -> Result<i64, Problem> {
 }
 
 pub(super) async fn acquire(
-    Through(client): Through,
+    RequestClient(client): RequestClient,
     request: Request,
 ) -> Result<Response, Problem> {
     let (head, body) = request.into_parts();
@@ -114,7 +114,7 @@ pub(super) async fn acquire(
 }
 
 pub(super) async fn release(
-    Through(client): Through,
+    RequestClient(client): RequestClient,
     request: Request,
 ) -> Result<Response, Problem> {
     let (head, _) = request.into_parts();
@@ -133,7 +133,10 @@ pub(super) async fn release(
     done.ok_or_else(|| Problem::new(ProblemKind::KeyNotFound, detail))
 }
 
-pub(super) async fn describe(Through(client): Through, uri: Uri) -> Result<Response, Problem> {
+pub(super) async fn describe(
+    RequestClient(client): RequestClient,
+    uri: Uri,
+) -> Result<Response, Problem> {
     let request = lock::holder(&path::rest(&uri, PREFIX)?);
     let reply = client.versioned_reply(request.call(), query::consistency(&uri)?, None).await?;
     let shape = |reply| {

@@ -15,7 +15,7 @@ use super::{write, written};
 use crate::binary::Binary;
 use crate::body::HeldBody;
 use crate::charged::WhenFull;
-use crate::client::Through;
+use crate::client::RequestClient;
 use crate::error::{Problem, ProblemKind};
 use crate::{answer, idempotency, json, query};
 
@@ -193,7 +193,10 @@ fn containers(json: &[u8]) -> usize {
     count
 }
 
-pub(super) async fn run(Through(client): Through, request: Request) -> Result<Response, Problem> {
+pub(super) async fn run(
+    RequestClient(client): RequestClient,
+    request: Request,
+) -> Result<Response, Problem> {
     let (head, body) = request.into_parts();
     query::none(&head.uri)?;
     let containers_max = CONTAINERS_PER_OP * client.txn_limits.total();
@@ -227,7 +230,7 @@ struct Compaction {
 }
 
 pub(super) async fn compact(
-    Through(client): Through,
+    RequestClient(client): RequestClient,
     request: Request,
 ) -> Result<Response, Problem> {
     let (head, body) = request.into_parts();

@@ -28,7 +28,7 @@ use super::shapes::{self, Key, Number};
 use crate::answer;
 use crate::binary::Binary;
 use crate::charged::{self, WhenFull};
-use crate::client::{Client, Through};
+use crate::client::{Client, RequestClient};
 use crate::error::Problem;
 use crate::events::{COMMENT, LAST_EVENT_ID, RETRY};
 use crate::query::Parameters;
@@ -73,7 +73,10 @@ fn requested(head: &Parts) -> Result<WatchRequest, Problem> {
     Ok(WatchRequest { start_revision, prev_kv, progress_notify: true, ..WatchRequest::new(range) })
 }
 
-pub(super) async fn watch(Through(client): Through, request: Request) -> Result<Response, Problem> {
+pub(super) async fn watch(
+    RequestClient(client): RequestClient,
+    request: Request,
+) -> Result<Response, Problem> {
     let (head, _) = request.into_parts();
     let request = requested(&head)?;
     let start = request.start_revision;

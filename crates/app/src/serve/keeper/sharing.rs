@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use quorate_api::audit::{Outcome, Record, Subject};
-use quorate_http::settings::Changing;
+use quorate_http::settings::ChangeRequest;
 use quorate_node::cluster_settings::{MAX_MEMORY, Publication, Update, VALUE_BYTES_MAX};
 
 use super::{Keeper, Origin};
@@ -24,8 +24,8 @@ impl Keeper {
     }
 
     /// Refuses a request that can't become the cluster-wide value.
-    pub(super) fn check_update(&self, changing: &Changing) -> Result<(), String> {
-        let Changing { name, value, version, .. } = changing;
+    pub(super) fn check_update(&self, changing: &ChangeRequest) -> Result<(), String> {
+        let ChangeRequest { name, value, version, .. } = changing;
         let Some(version) = *version else { return Ok(()) };
         if value.as_ref().is_some_and(|value| value.len() > VALUE_BYTES_MAX) {
             return Err(format!(
@@ -47,8 +47,8 @@ impl Keeper {
     }
 
     /// Records and publishes a request that has been applied.
-    pub(super) fn record_request(&mut self, changing: &Changing) {
-        let Changing { name, value, version, .. } = changing;
+    pub(super) fn record_request(&mut self, changing: &ChangeRequest) {
+        let ChangeRequest { name, value, version, .. } = changing;
         let cluster_wide = &mut self.sources.cluster_wide;
         match version.or((!self.running.is_member()).then_some(BEFORE_JOINING)) {
             Some(version) => {
@@ -98,7 +98,7 @@ impl Keeper {
             self.sources.cluster_wide.record(name, update, None);
             return;
         }
-        let changing = Changing {
+        let changing = ChangeRequest {
             name: name.to_owned(),
             value: update.value.clone(),
             is_check: false,
