@@ -39,14 +39,14 @@ mod watermark;
 pub use quorate_api::backup::archive::{Gap, Point, Run};
 
 pub use self::clock::log_ahead_ms;
-pub use self::entries::{Entries, Found};
+pub use self::entries::{ArchiveItem, Entries};
 pub use self::error::ArchiveError;
 pub use self::group::{Group, groups, has_split};
 pub use self::listing::runs_after;
 pub(crate) use self::reading::contents_of;
 use self::reading::read_entries;
 pub use self::spans::{Span, end_of_all, goes_on_after, spans, spans_with_shards};
-pub use self::state::{Built, BuiltCluster, state_at};
+pub use self::state::{BuiltCluster, RebuiltState, state_at};
 pub use self::target::Target;
 pub use self::time::{exact_time, parse_time};
 pub(crate) use self::upkeep::restorable_with_shards;

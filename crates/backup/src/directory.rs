@@ -116,7 +116,7 @@ impl Destination for Directory {
         let path = self.path.join(name);
         let file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&path);
         let file = file.map_err(within(&path))?;
-        Ok(Box::new(Writing { path, file, unsynced_bytes: 0, is_finished: false }))
+        Ok(Box::new(FileUpload { path, file, unsynced_bytes: 0, is_finished: false }))
     }
 
     fn open(&self, file: &File) -> io::Result<Box<dyn Read>> {
@@ -148,14 +148,14 @@ fn sync_directory(path: &Path) -> io::Result<()> {
     fs::File::open(path).and_then(|directory| directory.sync_all()).map_err(within(path))
 }
 
-struct Writing {
+struct FileUpload {
     path: PathBuf,
     file: fs::File,
     unsynced_bytes: usize,
     is_finished: bool,
 }
 
-impl Write for Writing {
+impl Write for FileUpload {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         if self.unsynced_bytes >= UNSYNCED_BYTES_MAX {
             self.flush()?;
@@ -175,7 +175,7 @@ impl Write for Writing {
     }
 }
 
-impl Upload for Writing {
+impl Upload for FileUpload {
     fn finish(mut self: Box<Self>) -> io::Result<u64> {
         self.flush()?;
         let bytes = self.file.metadata().map_err(within(&self.path))?.len();
@@ -186,7 +186,7 @@ impl Upload for Writing {
     }
 }
 
-impl Drop for Writing {
+impl Drop for FileUpload {
     fn drop(&mut self) {
         if !self.is_finished {
             // If this fails, the next backup removes the file.

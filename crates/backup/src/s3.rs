@@ -19,7 +19,7 @@ pub use self::credentials::RoleSource;
 use self::exchange::{Request, text_of};
 pub use self::options::{Options, Variables};
 pub use self::settings::{Encryption, Location, Settings, Style, endpoint, region};
-use self::transfer::{Download, Multipart, Uploading};
+use self::transfer::{Download, Multipart, ObjectUpload};
 use crate::destination::{Destination, File, Upload, first_after};
 
 /// S3 copies at most 5 GB in one request. Larger objects are copied in parts of this size.
@@ -150,7 +150,7 @@ impl Destination for Bucket {
     }
 
     fn create(&self, name: &str, expected_bytes: u64) -> io::Result<Box<dyn Upload + '_>> {
-        Ok(Box::new(Uploading::new(&self.client, self.key(name), expected_bytes)))
+        Ok(Box::new(ObjectUpload::new(&self.client, self.key(name), expected_bytes)))
     }
 
     fn open(&self, file: &File) -> io::Result<Box<dyn Read>> {

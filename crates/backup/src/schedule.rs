@@ -31,7 +31,7 @@ use quorate_api::status::Role;
 use quorate_api::{CommandId, Handle, Status, command};
 
 use self::record::Record;
-use self::work::{Progress, Reached};
+use self::work::{Progress, RestorableRange};
 use crate::archive::{Uploader, contents_of};
 use crate::{Destination, File, Name, Retention};
 
@@ -163,7 +163,7 @@ struct Scheduler {
 
 /// Whether work may continue only while this member holds the claim in the backup record.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum As {
+enum Claim {
     Maker,
     AnyMember,
 }
@@ -274,7 +274,8 @@ impl Scheduler {
             let (destination, wanted) = (Arc::clone(&self.plan.destination), last.clone());
             let lacks = move |_: &Progress| work::lacks(&*destination, &wanted);
             // A failing destination is reported by the next upload.
-            let is_missing = self.supervise(As::AnyMember, Progress::default(), lacks) == Ok(true);
+            let is_missing =
+                self.supervise(Claim::AnyMember, Progress::default(), lacks) == Ok(true);
             (self.missed, self.looked_at) = (is_missing.then(|| last.clone()), Instant::now());
         }
     }
@@ -285,7 +286,7 @@ impl Scheduler {
         let destination = self.plan.destination.to_string();
         let (plan, history) = (self.plan.clone(), before.clone());
         let prepare = move |it: &Progress| work::prepare(&plan, &history, at_ms, it);
-        let found = self.supervise(As::Maker, Progress::default(), prepare);
+        let found = self.supervise(Claim::Maker, Progress::default(), prepare);
         let lacks_last = found.as_ref().is_ok_and(|found| found.lacks_last);
         let vanished = self.visible_last(status, before).filter(|_| lacks_last);
         let outcome = found.and_then(|it| it.adopted.map_or_else(|| self.make(status, at_ms), Ok));
@@ -333,7 +334,7 @@ impl Scheduler {
 
     /// Returns what is still known about the archive after the backup `success`, and each shard's
     /// index in that backup.
-    fn reached(&mut self, before: &History, success: &Success) -> Result<Reached, String> {
+    fn reached(&mut self, before: &History, success: &Success) -> Result<RestorableRange, String> {
         let place = self.plan.archive_every.map(|_| self.plan.schedule().place());
         let is_same_archive = before.last.as_ref().map(|last| &last.place) == place.as_ref();
         let restorable = before.restorable.filter(|_| is_same_archive);
@@ -344,14 +345,14 @@ impl Scheduler {
             let read =
                 move |_: &Progress| contents_of(&*destination, &file).map_err(io::Error::other);
             let mut known = before.shards.iter().copied().filter(|_| restorable.is_some());
-            for part in self.supervise(As::Maker, Progress::default(), read)?.shards {
+            for part in self.supervise(Claim::Maker, Progress::default(), read)?.shards {
                 shards.push(ShardHistory {
                     last: part.state.index,
                     ..known.next().unwrap_or_default()
                 });
             }
         }
-        Ok(Reached { restorable, shards })
+        Ok(RestorableRange { restorable, shards })
     }
 
     fn make(&mut self, status: &Status, at_ms: u64) -> Result<Success, String> {
@@ -361,7 +362,7 @@ impl Scheduler {
         let destination = Arc::clone(&self.plan.destination);
         let expected_bytes = status.engine_payload_bytes;
         let store = move |it: &Progress| work::store(&*destination, &name, expected_bytes, it);
-        let (name, file) = self.supervise(As::Maker, Progress::of(backup), store)?;
+        let (name, file) = self.supervise(Claim::Maker, Progress::of(backup), store)?;
         let success = Success {
             at_ms,
             index: name.index,
@@ -374,7 +375,7 @@ impl Scheduler {
         // successor adopts only a file that the record names.
         self.record.confirm(&success)?;
         let (destination, to) = (Arc::clone(&self.plan.destination), name.to_string());
-        self.supervise(As::Maker, Progress::default(), move |_| destination.rename(&file, &to))?;
+        self.supervise(Claim::Maker, Progress::default(), move |_| destination.rename(&file, &to))?;
         Ok(success)
     }
 
@@ -401,7 +402,7 @@ impl Scheduler {
             volume.compare(&*plan.destination);
             work::prune(&plan, &history, at_ms, it)
         };
-        let outcome = self.supervise(As::AnyMember, Progress::default(), prune);
+        let outcome = self.supervise(Claim::AnyMember, Progress::default(), prune);
         outcome
             .map_err(|reason| format!("the backup is good, but old files stay: {reason}"))
             .inspect_err(|reason| tracing::warn!("{reason}"))
@@ -411,7 +412,7 @@ impl Scheduler {
     fn keep_up_archive(
         &mut self,
         cluster: &str,
-        known: Reached,
+        known: RestorableRange,
         archived: Vec<u64>,
     ) -> Result<(), String> {
         if self.plan.archive_every.is_none() {
@@ -420,7 +421,7 @@ impl Scheduler {
         let (plan, cluster) = (self.plan.clone(), cluster.to_owned());
         let work =
             move |it: &Progress| work::keep_up_archive(&plan, &cluster, known, &archived, it);
-        let outcome = self.supervise(As::AnyMember, Progress::default(), work);
+        let outcome = self.supervise(Claim::AnyMember, Progress::default(), work);
         let outcome = outcome.and_then(|(reached, others)| {
             self.record.note(&|history| reached.note_in(history));
             others.map_err(|error| error.to_string())
@@ -433,7 +434,7 @@ impl Scheduler {
     /// Runs `work` on a worker thread, and waits until it ends or must be abandoned.
     fn supervise<T: Send + 'static>(
         &mut self,
-        role: As,
+        role: Claim,
         progress: Progress,
         work: impl FnOnce(&Progress) -> io::Result<T> + Send + 'static,
     ) -> Result<T, String> {
@@ -455,7 +456,7 @@ impl Scheduler {
                 let seconds = STALLED_AFTER.as_secs();
                 break format!("{} has not responded for {seconds} s", self.plan.destination);
             }
-            if role == As::Maker {
+            if role == Claim::Maker {
                 match self.record.renew_after(RENEWED_EVERY) {
                     Ok(status) if progress.is_reading() && blocks_writes(&status) => {
                         break BLOCKS_WRITES.to_owned();

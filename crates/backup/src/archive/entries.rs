@@ -14,7 +14,7 @@ use crate::{Destination, File, Name};
 
 /// An item in the sequence of a group's archived entries.
 #[derive(Debug)]
-pub enum Found {
+pub enum ArchiveItem {
     /// An entry with a timestamp. Entries without a timestamp contain no writes, and are skipped.
     Entry(Point, LogEntry),
     /// A range of entries that none of the files read so far contains.
@@ -78,11 +78,11 @@ impl<'a> Entries<'a> {
     /// # Errors
     /// The backup location can't be listed, or a file is unusable. After [`ArchiveError::File`],
     /// the next call continues with the next file.
-    pub fn read(&mut self) -> Result<Option<Found>, ArchiveError> {
+    pub fn read(&mut self) -> Result<Option<ArchiveItem>, ArchiveError> {
         self.find().map_err(|error| error.in_group(self.group))
     }
 
-    fn find(&mut self) -> Result<Option<Found>, ArchiveError> {
+    fn find(&mut self) -> Result<Option<ArchiveItem>, ArchiveError> {
         loop {
             if let Some((mut reader, file)) = self.open.take() {
                 let unusable =
@@ -93,7 +93,7 @@ impl<'a> Entries<'a> {
                         at_ms.filter(|it| *it >= self.since_ms && index > self.before)
                     {
                         self.open = Some((reader, file));
-                        return Ok(Some(Found::Entry(Point { index, at_ms }, entry)));
+                        return Ok(Some(ArchiveItem::Entry(Point { index, at_ms }, entry)));
                     }
                 }
                 reader.finish().map_err(unusable)?;
@@ -110,7 +110,7 @@ impl<'a> Entries<'a> {
                 Err(error) => return Err(error),
             }
             if self.before > 0 && run.first > self.before + 1 {
-                return Ok(Some(Found::Missing(Gap {
+                return Ok(Some(ArchiveItem::Missing(Gap {
                     first: self.before + 1,
                     last: run.first - 1,
                 })));

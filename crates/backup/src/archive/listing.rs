@@ -113,7 +113,7 @@ pub(super) fn reach(destination: &dyn Destination, cluster: &str, since: u64) ->
 }
 
 /// A sequence of archive files whose replay leads from one state to a later state.
-pub(super) struct Way {
+pub(super) struct ReplayPath {
     pub(super) files: Vec<(Run, File)>,
     /// The last entry that the files reach.
     pub(super) end: Point,
@@ -126,9 +126,9 @@ pub(super) fn way_from(
     destination: &dyn Destination,
     cluster: &str,
     from: Point,
-    is_enough: impl Fn(&Way) -> bool,
-) -> io::Result<Way> {
-    let mut way = Way { files: Vec::new(), end: from, resumes_at: None };
+    is_enough: impl Fn(&ReplayPath) -> bool,
+) -> io::Result<ReplayPath> {
+    let mut way = ReplayPath { files: Vec::new(), end: from, resumes_at: None };
     let mut runs = runs_after(destination, cluster, from.index);
     while !is_enough(&way)
         && let Some((run, file)) = runs.next().transpose()?

@@ -60,7 +60,7 @@ pub(super) fn read_entries(
 }
 
 /// A callback that receives the state and the next entry, or `None` at the end of a file.
-pub(super) type Look<'a> =
+pub(super) type ReplayCallback<'a> =
     &'a mut dyn FnMut(&Replay, Option<&LogEntry>) -> Result<(), ArchiveError>;
 
 /// Applies the entries of a file that `replay` has not applied yet, and verifies the digest.
@@ -68,7 +68,7 @@ pub(super) fn replay_file(
     destination: &dyn Destination,
     (run, file): &(Run, File),
     replay: &mut Replay,
-    look: Look<'_>,
+    look: ReplayCallback<'_>,
 ) -> Result<(), ArchiveError> {
     let digest = read_entries(destination, (run, file), &mut |entry| {
         if entry.index <= replay.header().index {

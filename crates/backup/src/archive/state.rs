@@ -17,16 +17,16 @@ use quorate_offline::recover::{Step, Tell};
 
 use super::forks::{Forks, Start};
 use super::group::groups_strict;
-use super::listing::{Way, way_from};
+use super::listing::{ReplayPath, way_from};
 use super::reading::{Backups, point_of_backup, replay_file};
 use super::spans::{common_spans, named_point};
-use super::target::Aim;
+use super::target::ResolvedTarget;
 use super::{ArchiveError, Group, Target, ends, exact_time, groups, spans, watermark};
 use crate::{Destination, File, Name};
 
 /// The rebuilt state of one group. Its digest matches the digest that the cluster recorded.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Built {
+pub struct RebuiltState {
     /// The group's cluster ID, and the index and time of its last entry.
     pub header: Header,
     /// The digest of the state.
@@ -49,9 +49,9 @@ pub struct Built {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BuiltCluster {
     /// The root group.
-    pub root: Built,
+    pub root: RebuiltState,
     /// The other groups, shard 1 first.
-    pub shards: Vec<Built>,
+    pub shards: Vec<RebuiltState>,
     /// The namespace and the slots of each shard.
     pub map: ShardMap,
 }
@@ -65,7 +65,7 @@ impl BuiltCluster {
     }
 
     /// Returns `None` unless each key has exactly one owner.
-    fn new(root: Built, shards: Vec<Built>) -> Option<Self> {
+    fn new(root: RebuiltState, shards: Vec<RebuiltState>) -> Option<Self> {
         let owners = shards.iter().map(|it| it.owner.clone()).collect::<Option<_>>()?;
         let map = ShardMap::of_owners(owners)?;
         let root_has_slots = root.slots.count() > 0;
@@ -139,7 +139,7 @@ pub fn state_at(
 
 /// Returns the shard count of the last backup whose parts all precede the target, or else of the
 /// first backup. Backups with more shards are not used, so that the replay passes the later splits.
-fn shards_in_backups(groups: &[Group], aim: &Aim) -> u16 {
+fn shards_in_backups(groups: &[Group], aim: &ResolvedTarget) -> u16 {
     let is_early = |(name, file): &&(Name, File)| {
         groups.iter().take(usize::from(name.shards) + 1).all(|group| {
             let own = group.backups.iter().find(|(_, it)| it.name == file.name);
@@ -192,11 +192,11 @@ fn with_nearest(cause: &str, targets: &[String]) -> ArchiveError {
 /// Builds the state of one group.
 fn build(
     search: &Search<'_>,
-    (start, way): (Start, Way),
+    (start, way): (Start, ReplayPath),
     (backups, forks): (&mut Backups<'_>, &mut Forks),
     take: &mut dyn FnMut(&Replay) -> io::Result<()>,
     tell: Tell<'_>,
-) -> Result<Built, ArchiveError> {
+) -> Result<RebuiltState, ArchiveError> {
     let (Search { destination, root, group, target, .. }, from) = (*search, start.state);
     let end = group.end_after(destination, from)?;
     let mut replay = start
@@ -233,7 +233,7 @@ fn build(
     // however old the last entry of an idle shard is. A manual backup may be stale.
     let backup_ms = Name::parse(&backup).map_or(0, |name| name.at_ms);
     let complete_until_ms = group.whole_until_ms(way.end).max(backup_ms);
-    Ok(Built { header, digest, backup, entries, end, complete_until_ms, slots, owner })
+    Ok(RebuiltState { header, digest, backup, entries, end, complete_until_ms, slots, owner })
 }
 
 /// Finds the files needed for a target by their names, before any large file is read.
@@ -271,7 +271,7 @@ impl<'a> Search<'a> {
         let Self { destination, group: Group { cluster, backups, .. }, .. } = *self;
         let ArchiveError::File { name, why } = &error else { return error };
         let earlier = backups.iter().rfind(|(name, _)| name.index < index).filter(|earlier| {
-            let is_there = |way: &Way| way.end.index >= index;
+            let is_there = |way: &ReplayPath| way.end.index >= index;
             let Ok(from) = point_of_backup(destination, earlier) else { return false };
             way_from(destination, cluster, from, is_there).is_ok_and(|way| is_there(&way))
         });
@@ -283,7 +283,7 @@ impl<'a> Search<'a> {
         ArchiveError::File { name: name.clone(), why }
     }
 
-    fn way(&self) -> Result<(Start, Way), ArchiveError> {
+    fn way(&self) -> Result<(Start, ReplayPath), ArchiveError> {
         let destination = self.destination;
         let Some((backup, from)) = self.backup()? else {
             return Err(self.unreachable(&format!(
@@ -293,7 +293,7 @@ impl<'a> Search<'a> {
         self.way_from(Start::in_backup(backup, self.group.shard, from))
     }
 
-    fn way_from(&self, start: Start) -> Result<(Start, Way), ArchiveError> {
+    fn way_from(&self, start: Start) -> Result<(Start, ReplayPath), ArchiveError> {
         let Self { destination, root, group, target, .. } = *self;
         let way = way_from(destination, &group.cluster, start.state, |way| {
             target.is_reached_at(way.end)

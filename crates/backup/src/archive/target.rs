@@ -15,7 +15,7 @@ use quorate_api::shards::ShardId;
 use quorate_offline::archive::LogEntry;
 use quorate_offline::archive::logged::{self, EnclosingRequestKind, LoggedWrite};
 
-use super::{ArchiveError, Entries, Found, Group};
+use super::{ArchiveError, ArchiveItem, Entries, Group};
 use crate::Destination;
 
 /// The maximum time between the parts of a broadcast command, by the clocks of their leaders.
@@ -58,7 +58,7 @@ impl Target {
         self,
         destination: &dyn Destination,
         groups: &[Group],
-    ) -> Result<Aim, ArchiveError> {
+    ) -> Result<ResolvedTarget, ArchiveError> {
         let at_ms = match (self, groups.len()) {
             (Self::Before(index), 2..) => {
                 return Err(ArchiveError::Failed(format!(
@@ -80,12 +80,17 @@ impl Target {
             (Self::Until(at_ms), _) => at_ms,
             (Self::Before(_) | Self::End, _) => u64::MAX,
         };
-        Ok(Aim { wanted: self, at_ms, targets: vec![self; groups.len()], warnings: Vec::new() })
+        Ok(ResolvedTarget {
+            wanted: self,
+            at_ms,
+            targets: vec![self; groups.len()],
+            warnings: Vec::new(),
+        })
     }
 }
 
 /// A restore target, resolved for each group.
-pub(super) struct Aim {
+pub(super) struct ResolvedTarget {
     wanted: Target,
     /// The time to which all groups are restored.
     pub(super) at_ms: u64,
@@ -95,7 +100,7 @@ pub(super) struct Aim {
     warnings: Vec<(ShardId, String)>,
 }
 
-impl Aim {
+impl ResolvedTarget {
     /// Returns the target of `shard`, even if the backup location has no file of that shard.
     pub(super) fn of(&self, shard: ShardId) -> Target {
         let other =
@@ -122,7 +127,7 @@ impl Aim {
 /// A write that the router may have sent to other groups, too. The parts of one request have equal
 /// values in all of those groups.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Divided {
+enum MultiGroupWrite {
     /// The router has sent the whole command with this name to several groups.
     Broadcast(&'static str, Subject),
     /// A command in this database that is always divided by its keys, such as DEL.
@@ -142,7 +147,7 @@ enum Subject {
     Index(Vec<u8>),
 }
 
-impl Divided {
+impl MultiGroupWrite {
     /// Derives from the command's routing whether `write` can have parts in other logs.
     fn of(write: &LoggedWrite<'_>) -> Option<Self> {
         let is_spread = matches!(write.scope, Some(Scope::Slots { .. }));
@@ -202,9 +207,9 @@ impl Divided {
 
 /// Returns the kinds of divided writes in `entry`. An entry of a later version has none, and is
 /// reported when it is replayed.
-fn divided_writes(entry: &LogEntry) -> BTreeSet<Divided> {
+fn divided_writes(entry: &LogEntry) -> BTreeSet<MultiGroupWrite> {
     let mut kinds = BTreeSet::new();
-    let read = logged::each_write(entry, &mut |write| kinds.extend(Divided::of(&write)));
+    let read = logged::each_write(entry, &mut |write| kinds.extend(MultiGroupWrite::of(&write)));
     if read.is_ok() { kinds } else { BTreeSet::new() }
 }
 
@@ -223,7 +228,7 @@ fn around(
     destination: &dyn Destination,
     groups: &[Group],
     (shard, index): (ShardId, u64),
-) -> Result<Aim, ArchiveError> {
+) -> Result<ResolvedTarget, ArchiveError> {
     let Some(own) = groups.get(usize::from(shard.0)) else {
         let why = format!("there is no shard {shard}: the cluster has {}", groups.len() - 1);
         return Err(ArchiveError::Failed(why));
@@ -231,10 +236,12 @@ fn around(
     let mut entries = Entries::after(destination, own, index.saturating_sub(1));
     let (at_ms, entry) = loop {
         match entries.read()? {
-            Some(Found::Entry(point, entry)) if point.index == index => break (point.at_ms, entry),
-            Some(Found::Entry(point, _)) if point.index < index => {}
-            Some(Found::Missing(_)) => {}
-            Some(Found::Entry(..)) | None => {
+            Some(ArchiveItem::Entry(point, entry)) if point.index == index => {
+                break (point.at_ms, entry);
+            }
+            Some(ArchiveItem::Entry(point, _)) if point.index < index => {}
+            Some(ArchiveItem::Missing(_)) => {}
+            Some(ArchiveItem::Entry(..)) | None => {
                 return Err(ArchiveError::Unreachable(format!(
                     "{destination} has no entry {index} of {} that contains writes; specify an \
                      entry that `backup log` prints, or a time",
@@ -246,11 +253,11 @@ fn around(
     let mut divided = divided_writes(&entry);
     // A command such as SCRIPT FLUSH deletes no keys. It must not decide where another shard's log
     // ends if it merely shares an entry with a write that does.
-    let changes_keys = |kind: &Divided| !kind.reaches(ShardId::ROOT);
+    let changes_keys = |kind: &MultiGroupWrite| !kind.reaches(ShardId::ROOT);
     if divided.iter().any(changes_keys) {
         divided.retain(changes_keys);
     }
-    let broadcast_name = divided.iter().find_map(Divided::broadcast_name);
+    let broadcast_name = divided.iter().find_map(MultiGroupWrite::broadcast_name);
     let is_broadcast = broadcast_name.is_some();
     divided.retain(|kind| kind.is_broadcast() == is_broadcast);
     let (mut targets, mut earlier, mut warnings) = (Vec::new(), Vec::new(), Vec::new());
@@ -280,7 +287,7 @@ fn around(
             at_ms - first_ms
         );
     }
-    Ok(Aim { wanted: Target::BeforeIn(shard, index), at_ms, targets, warnings })
+    Ok(ResolvedTarget { wanted: Target::BeforeIn(shard, index), at_ms, targets, warnings })
 }
 
 /// Finds the entry of `group` nearest to `at_ms` with one of `kinds`. Only a broadcast command can
@@ -288,10 +295,10 @@ fn around(
 fn nearest(
     destination: &dyn Destination,
     group: &Group,
-    kinds: &BTreeSet<Divided>,
+    kinds: &BTreeSet<MultiGroupWrite>,
     at_ms: u64,
 ) -> Result<Option<Point>, ArchiveError> {
-    let (before_ms, after_ms) = if kinds.iter().any(Divided::is_broadcast) {
+    let (before_ms, after_ms) = if kinds.iter().any(MultiGroupWrite::is_broadcast) {
         (BROADCAST_APART_MS, BROADCAST_APART_MS)
     } else {
         (WRITE_APART_MS, 0)
@@ -299,7 +306,7 @@ fn nearest(
     let mut entries = Entries::since(destination, group, at_ms.saturating_sub(before_ms));
     let mut nearest = None::<Point>;
     while let Some(found) = entries.read()? {
-        let Found::Entry(point, entry) = found else { continue };
+        let ArchiveItem::Entry(point, entry) = found else { continue };
         let distance_ms = point.at_ms.abs_diff(at_ms);
         let is_nearer = nearest.is_none_or(|it| distance_ms < it.at_ms.abs_diff(at_ms));
         if point.at_ms > at_ms && (distance_ms > after_ms || !is_nearer) {
@@ -330,14 +337,14 @@ mod tests {
                 within: EnclosingRequestKind::Nothing,
                 scope: None,
             };
-            assert_eq!(Divided::of(&write).is_some(), is_target);
+            assert_eq!(MultiGroupWrite::of(&write).is_some(), is_target);
         }
     }
 
     #[test]
     fn divided_writes_are_recognized_in_every_database() {
         let shard = Scope::Shard { slots: 9 };
-        let broadcast = |name, subject| Some(Divided::Broadcast(name, subject));
+        let broadcast = |name, subject| Some(MultiGroupWrite::Broadcast(name, subject));
         let index = Subject::Index(b"x".into());
         for (name, within, scope, expected) in [
             (
@@ -360,22 +367,27 @@ mod tests {
                 Scope::Whole,
                 broadcast("FT.DROPINDEX", index),
             ),
-            ("DEL", EnclosingRequestKind::Nothing, Scope::Whole, Some(Divided::ByKeys(3))),
+            ("DEL", EnclosingRequestKind::Nothing, Scope::Whole, Some(MultiGroupWrite::ByKeys(3))),
             ("DEL", EnclosingRequestKind::Script, Scope::slot(1), None),
-            ("MSET", EnclosingRequestKind::Nothing, Scope::slot(1), Some(Divided::CacheWrite(3))),
+            (
+                "MSET",
+                EnclosingRequestKind::Nothing,
+                Scope::slot(1),
+                Some(MultiGroupWrite::CacheWrite(3)),
+            ),
             ("MSET", EnclosingRequestKind::Nothing, Scope::Whole, None),
             (
                 "SET",
                 EnclosingRequestKind::Transaction,
                 Scope::slot(1),
-                Some(Divided::CacheWrite(3)),
+                Some(MultiGroupWrite::CacheWrite(3)),
             ),
             ("SET", EnclosingRequestKind::Nothing, Scope::slot(1), None),
             (
                 "UNLINK",
                 EnclosingRequestKind::Transaction,
                 Scope::slot(1),
-                Some(Divided::CacheWrite(3)),
+                Some(MultiGroupWrite::CacheWrite(3)),
             ),
             ("INCR", EnclosingRequestKind::Transaction, Scope::slot(1), None),
             (
@@ -389,7 +401,7 @@ mod tests {
             let spec = command::lookup(name.as_bytes()).unwrap();
             let write =
                 LoggedWrite { db: 3, spec, args: words.as_args(), within, scope: Some(scope) };
-            assert_eq!(Divided::of(&write), expected, "{write:?}");
+            assert_eq!(MultiGroupWrite::of(&write), expected, "{write:?}");
         }
     }
 }

@@ -340,7 +340,7 @@ fn a_backup_in_cold_storage_is_reported_only_when_it_is_needed_but_an_outage_at_
 
 /// A fake location with a year of archive files of ten entries each. It counts the listed names.
 #[derive(Debug, Default)]
-struct Year {
+struct FakeArchive {
     listed: AtomicUsize,
     removed: Mutex<BTreeSet<String>>,
 }
@@ -348,13 +348,13 @@ struct Year {
 const YEAR_FILES: u64 = 365 * 8640;
 const LAST_BACKUP: u64 = 10 * (YEAR_FILES - 360);
 
-impl std::fmt::Display for Year {
+impl std::fmt::Display for FakeArchive {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str("year")
     }
 }
 
-impl Destination for Year {
+impl Destination for FakeArchive {
     fn is_directory(&self) -> bool {
         false
     }
@@ -403,7 +403,7 @@ impl Destination for Year {
 
 #[test]
 fn with_a_year_of_files_a_restore_an_upload_and_retention_list_only_a_few_pages() {
-    let (year, end) = (Year::default(), point(10 * YEAR_FILES));
+    let (year, end) = (FakeArchive::default(), point(10 * YEAR_FILES));
     assert_eq!(end_of_all(&year).unwrap(), end);
     let way = way_from(&year, "aa", point(3600), |way| way.end.index >= 4000).unwrap();
     assert_eq!(way.files.len(), 40);

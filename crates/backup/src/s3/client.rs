@@ -33,7 +33,7 @@ const SKEW_MAX: SignedDuration = SignedDuration::from_secs(60);
 pub(super) type IsStopped = Arc<dyn Fn() -> bool + Send + Sync>;
 
 /// The settings that the client corrects from the server's error responses.
-struct Corrected {
+struct Corrections {
     /// The bucket, including its region and, on AWS, that region's endpoint.
     bucket: rusty_s3::Bucket,
     server_clock_ahead: SignedDuration,
@@ -51,7 +51,7 @@ pub(super) struct Client {
     settings: Settings,
     /// `None` for plain HTTP.
     connector: Option<Connector>,
-    corrected: Arc<Mutex<Corrected>>,
+    corrected: Arc<Mutex<Corrections>>,
     pub(super) is_stopped: IsStopped,
 }
 
@@ -85,12 +85,12 @@ impl Client {
             _ if ca.is_some() => return Err("s3-ca requires an endpoint with https://".to_owned()),
             _ => None,
         };
-        let corrected = Corrected { bucket, server_clock_ahead: SignedDuration::ZERO };
+        let corrected = Corrections { bucket, server_clock_ahead: SignedDuration::ZERO };
         let corrected = Arc::new(Mutex::new(corrected));
         Ok(Self { settings, connector, corrected, is_stopped: Arc::new(|| false) })
     }
 
-    fn corrected(&self) -> MutexGuard<'_, Corrected> {
+    fn corrected(&self) -> MutexGuard<'_, Corrections> {
         self.corrected.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -242,7 +242,7 @@ impl Client {
             pairs.sort_unstable();
             pairs
         }
-        let (Corrected { bucket, server_clock_ahead }, now) =
+        let (Corrections { bucket, server_clock_ahead }, now) =
             (&*self.corrected(), Timestamp::now());
         rusty_s3::signing::sign(
             &now.checked_add(*server_clock_ahead).unwrap_or(now),

@@ -45,14 +45,14 @@ pub(super) struct Profile {
 }
 
 /// The parsed contents of one credentials or configuration file.
-pub(super) struct Loaded {
+pub(super) struct ParsedFile {
     pub(super) path: String,
     origin: Origin,
     pub(super) sections: Sections,
 }
 
 /// Where the keys of a profile come from.
-enum Found {
+enum KeySource {
     Keys(Keys),
     Program(String),
 }
@@ -77,13 +77,13 @@ impl Profile {
         Self { name, files, piped: Mutex::default() }
     }
 
-    pub(super) fn load(&self) -> Result<Vec<Loaded>, String> {
+    pub(super) fn load(&self) -> Result<Vec<ParsedFile>, String> {
         let mut piped = self.piped.lock().unwrap_or_else(PoisonError::into_inner);
         let mut loaded = Vec::new();
         for (file, origin) in &self.files {
             let (path, origin) = (file.display().to_string(), *origin);
             if let Some((_, sections)) = piped.iter().find(|(known, _)| known == file) {
-                loaded.push(Loaded { path, origin, sections: sections.clone() });
+                loaded.push(ParsedFile { path, origin, sections: sections.clone() });
                 continue;
             }
             let opened = match File::open(file) {
@@ -96,24 +96,24 @@ impl Profile {
             if opened.metadata().is_ok_and(|it| !it.is_file()) {
                 piped.push((file.clone(), sections.clone()));
             }
-            loaded.push(Loaded { path, origin, sections });
+            loaded.push(ParsedFile { path, origin, sections });
         }
         Ok(loaded)
     }
 
     /// Returns the profile's section in each file that has one.
-    fn within<'a>(&self, files: &'a [Loaded]) -> Vec<(&'a Loaded, &'a Section)> {
+    fn within<'a>(&self, files: &'a [ParsedFile]) -> Vec<(&'a ParsedFile, &'a Section)> {
         files.iter().filter_map(|file| Some((file, file.sections.get(&self.name)?))).collect()
     }
 
     /// Finds the profile's credentials. They all come from one file, because a session token never
     /// belongs to the access key in another file.
-    fn find(&self) -> Result<Found, String> {
+    fn find(&self) -> Result<KeySource, String> {
         let (files, name) = (self.load()?, &self.name);
         let sections = self.within(&files);
         let with = |setting: &'static str| {
             let file = sections.iter().find(|(_, section)| section.raw(setting).is_some());
-            file.map(|(Loaded { path, .. }, _)| {
+            file.map(|(ParsedFile { path, .. }, _)| {
                 format!(
                     "the profile {name} in {path} has {setting}, which Quorate does not support \
                      in a profile. Use another profile with the line: \
@@ -127,8 +127,9 @@ impl Profile {
                 return Err(refusal);
             }
             let keys = keys_in(section).map_err(|why| format!("{} {why}", file.path))?;
-            let program = || Some(Found::Program(section.raw("credential_process")?.to_owned()));
-            if let Some(found) = keys.map(Found::Keys).or_else(program) {
+            let program =
+                || Some(KeySource::Program(section.raw("credential_process")?.to_owned()));
+            if let Some(found) = keys.map(KeySource::Keys).or_else(program) {
                 return Ok(found);
             }
         }
@@ -136,7 +137,7 @@ impl Profile {
         Err(refusal.unwrap_or_else(|| self.missing(&files)))
     }
 
-    fn missing(&self, files: &[Loaded]) -> String {
+    fn missing(&self, files: &[ParsedFile]) -> String {
         let paths = Vec::from_iter(self.files.iter().map(|(path, _)| path.display().to_string()));
         let mut text = format!(
             "no aws_access_key_id and aws_secret_access_key for the profile {} in {}",
@@ -218,8 +219,8 @@ impl Credentials {
         match &self.0 {
             Source::Fixed(keys) => Ok(keys.clone()),
             Source::Profile(profile, cached) => match profile.find()? {
-                Found::Keys(keys) => Ok(keys),
-                Found::Program(command) => cached.keys(&command, Timestamp::now, || {
+                KeySource::Keys(keys) => Ok(keys),
+                KeySource::Program(command) => cached.keys(&command, Timestamp::now, || {
                     process::fetch(&command).map_err(|why| {
                         format!("the credential_process of the profile {} {why}", profile.name)
                     })

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use url::Url;
 
-use super::credentials::{Credentials, Loaded, Origin, Profile, RoleSource};
+use super::credentials::{Credentials, Origin, ParsedFile, Profile, RoleSource};
 use super::profile::{DEFAULT, unquoted};
 use super::settings::{Encryption, Settings, Style, endpoint, region};
 
@@ -35,12 +35,12 @@ pub struct Options {
 }
 
 /// A value, and the variable or file that it comes from.
-type Written = (String, String);
+type SourcedValue = (String, String);
 
 /// Parses a value if it is set. An error does not quote the value, because a URL may have a
 /// password.
 fn parsed<T>(
-    written: Option<Written>,
+    written: Option<SourcedValue>,
     parse: fn(&str) -> Result<T, String>,
 ) -> Result<Option<T>, String> {
     let wrong = |place, advice| format!("{place} is invalid: {advice}");
@@ -48,7 +48,7 @@ fn parsed<T>(
 }
 
 /// The first of `names` that any of `files` has in `section`.
-fn in_files(files: &[Loaded], section: &str, names: &[&str]) -> Option<Written> {
+fn in_files(files: &[ParsedFile], section: &str, names: &[&str]) -> Option<SourcedValue> {
     names.iter().find_map(|name| {
         files.iter().find_map(|file| {
             let text = file.sections.get(section)?.get(name)?;

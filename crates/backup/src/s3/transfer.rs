@@ -114,7 +114,7 @@ impl Drop for Multipart<'_> {
 }
 
 /// An object that is being written. A small one takes a single request.
-pub(super) struct Uploading<'a> {
+pub(super) struct ObjectUpload<'a> {
     client: &'a Client,
     key: String,
     /// The part size. It is fixed at the start, because some servers require parts of equal size.
@@ -123,7 +123,7 @@ pub(super) struct Uploading<'a> {
     multipart: Option<Multipart<'a>>,
 }
 
-impl<'a> Uploading<'a> {
+impl<'a> ObjectUpload<'a> {
     /// Starts an upload. The part size allows for four times `expected_bytes`, and at least 80 GiB.
     pub(super) fn new(client: &'a Client, key: String, expected_bytes: u64) -> Self {
         let share = usize::try_from(expected_bytes).unwrap_or(usize::MAX) / (PARTS_MAX / 4);
@@ -132,7 +132,7 @@ impl<'a> Uploading<'a> {
     }
 }
 
-impl Write for Uploading<'_> {
+impl Write for ObjectUpload<'_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         if self.part.len() == self.part_bytes && !bytes.is_empty() {
             let multipart = match &mut self.multipart {
@@ -151,7 +151,7 @@ impl Write for Uploading<'_> {
     }
 }
 
-impl Upload for Uploading<'_> {
+impl Upload for ObjectUpload<'_> {
     fn finish(self: Box<Self>) -> io::Result<u64> {
         if let Some(mut multipart) = self.multipart {
             multipart.write(self.part)?;

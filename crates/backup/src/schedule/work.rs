@@ -78,7 +78,7 @@ impl Read for Watched<'_> {
 
 /// Which of the backups in the record exist in the destination.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Found {
+pub(super) struct ExistingBackups {
     /// The pending backup, if it belongs to this interval, has its final name, and passes
     /// verification.
     pub(super) adopted: Option<Success>,
@@ -102,7 +102,7 @@ pub(super) fn prepare(
     history: &History,
     at_ms: u64,
     progress: &Progress,
-) -> io::Result<Found> {
+) -> io::Result<ExistingBackups> {
     let (destination, schedule) = (&*plan.destination, plan.schedule());
     schedule.check_key(history).map_err(io::Error::other)?;
     destination.prepare()?;
@@ -122,7 +122,7 @@ pub(super) fn prepare(
         // Pruning runs again after the backup, and reports its failure then.
         tracing::debug!(%error, "old files were not removed before a backup");
     }
-    Ok(Found { adopted: adopted.cloned(), lacks_last })
+    Ok(ExistingBackups { adopted: adopted.cloned(), lacks_last })
 }
 
 /// Applies retention at `now_ms`. Counting starts at the recorded backup, which is therefore kept.
@@ -144,12 +144,12 @@ pub(super) fn prune(
 
 /// The restorable range of the archive, in the form that the backup record stores.
 #[derive(Debug)]
-pub(super) struct Reached {
+pub(super) struct RestorableRange {
     pub(super) restorable: Option<Restorable>,
     pub(super) shards: Vec<ShardHistory>,
 }
 
-impl Reached {
+impl RestorableRange {
     /// Stores the range in `history`. Keeps each shard's `last`, because another member may have
     /// recorded a later backup meanwhile.
     pub(super) fn note_in(&self, history: &mut History) {
@@ -166,10 +166,10 @@ impl Reached {
 pub(super) fn keep_up_archive(
     plan: &Plan,
     cluster: &str,
-    Reached { restorable, mut shards }: Reached,
+    RestorableRange { restorable, mut shards }: RestorableRange,
     archived: &[u64],
     progress: &Progress,
-) -> io::Result<(Reached, io::Result<()>)> {
+) -> io::Result<(RestorableRange, io::Result<()>)> {
     let (destination, begun, step) = (&*plan.destination, Instant::now(), || drop(progress.step()));
     let mut restorable = archive::restorable(destination, cluster, restorable, &step)?;
     if let Some(root) = restorable.filter(|_| !shards.is_empty()) {
@@ -186,12 +186,12 @@ pub(super) fn keep_up_archive(
             "in {destination} it ends with entry {checked}{of}, but the members have stored entry \
              {archived}. Do all of them see the same directory, and does nothing else remove files?"
         );
-        return Ok((Reached { restorable: None, shards }, Err(io::Error::other(why))));
+        return Ok((RestorableRange { restorable: None, shards }, Err(io::Error::other(why))));
     }
     // Limit the time, because this member makes no backup meanwhile. The next round continues.
     let goes_on = || progress.step().is_ok() && begun.elapsed() < plan.every / 2;
     let pruned = archive::prune(destination, cluster, &goes_on);
-    Ok((Reached { restorable, shards }, pruned))
+    Ok((RestorableRange { restorable, shards }, pruned))
 }
 
 fn verifies(destination: &dyn Destination, name: &Name, file: &File, progress: &Progress) -> bool {
@@ -290,7 +290,7 @@ mod tests {
         for (last, lacks_last) in [(None, false), (success(1000), false), (success(62_000), true)] {
             let history = History { last, pending: success(61_000), ..history.clone() };
             let found = prepare(&plan, &history, 119_999, &Progress::default()).unwrap();
-            assert_eq!(found, Found { adopted: None, lacks_last });
+            assert_eq!(found, ExistingBackups { adopted: None, lacks_last });
             assert_eq!(std::fs::read_dir(dir.path()).unwrap().count(), 2);
         }
     }

@@ -5,7 +5,9 @@ mod writes;
 
 use std::io::Write;
 
-use quorate_backup::archive::{self, ArchiveError, Entries, Found, Gap, Group, Point, exact_time};
+use quorate_backup::archive::{
+    self, ArchiveError, ArchiveItem, Entries, Gap, Group, Point, exact_time,
+};
 use quorate_client::progress;
 use quorate_env::mux::Protocol;
 use quorate_offline::archive::logged;
@@ -116,7 +118,7 @@ impl Log<'_> {
     }
 
     /// Reads the next entry. Reports and skips unreadable files.
-    fn read(&mut self) -> Result<Option<Found>, Failure> {
+    fn read(&mut self) -> Result<Option<ArchiveItem>, Failure> {
         loop {
             match self.entries.read() {
                 Err(error @ ArchiveError::File { .. }) if self.skipped < SKIPPED_MAX => {
@@ -138,8 +140,8 @@ impl Log<'_> {
             && let Some(found) = self.read()?
         {
             let (point, entry) = match found {
-                Found::Entry(point, entry) => (point, entry),
-                Found::Missing(gap) => {
+                ArchiveItem::Entry(point, entry) => (point, entry),
+                ArchiveItem::Missing(gap) => {
                     self.report_gap(gap);
                     continue;
                 }

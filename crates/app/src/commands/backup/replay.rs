@@ -4,7 +4,7 @@
 use std::io::Write;
 use std::path::Path;
 
-use quorate_backup::archive::{self, Built, Gap, Replayed, Target, exact_time};
+use quorate_backup::archive::{self, Gap, RebuiltState, Replayed, Target, exact_time};
 use quorate_client::progress;
 use quorate_offline::backup::Part;
 use serde_json::{Value, json};
@@ -35,7 +35,7 @@ pub(super) fn restore(
     // Order matters: the old cluster may have archived more entries during the replay.
     let end = archive::end_of_all(&*destination).map_err(failed)?;
     let restored = make_node(node, ("the replayed state", state.open()?), end)?;
-    let Built { header, digest, ref backup, entries, end, .. } = state.built.root;
+    let RebuiltState { header, digest, ref backup, entries, end, .. } = state.built.root;
     let shards = &state.built.shards;
     let replayed = entries + shards.iter().map(|shard| shard.entries).sum::<u64>();
     let shard_times = state.contents.shards.iter().map(|part| part.state.at_ms);
@@ -71,7 +71,7 @@ pub(super) fn restore(
 }
 
 /// Returns the final position of each shard as a JSON array and as a table.
-fn of_shards(shards: &[Built], parts: &[Part]) -> (Value, String) {
+fn of_shards(shards: &[RebuiltState], parts: &[Part]) -> (Value, String) {
     let (mut objects, mut rows) = (Vec::new(), Vec::new());
     for ((built, Part { state, keys }), shard) in shards.iter().zip(parts).zip(1_u64..) {
         objects.push(json!({

@@ -24,9 +24,9 @@ pub(super) fn fetch(command: &str) -> Result<Issued, String> {
 }
 
 /// A guard that kills and reaps the child process when it is dropped.
-struct Running(Child);
+struct ChildGuard(Child);
 
-impl Drop for Running {
+impl Drop for ChildGuard {
     fn drop(&mut self) {
         // The process has usually exited already.
         drop(self.0.kill());
@@ -40,7 +40,7 @@ pub(super) fn run(command: &str, patience: Duration) -> Result<Sections, String>
     let mut command = Command::new(program);
     command.args(arguments).stdin(Stdio::null()).stdout(Stdio::piped());
     let unstarted = |error| format!("can't be started: {error}; specify the program's full path");
-    let mut running = Running(command.spawn().map_err(unstarted)?);
+    let mut running = ChildGuard(command.spawn().map_err(unstarted)?);
     let (output, (sender, read)) = (running.0.stdout.take(), mpsc::channel());
     let reader = std::thread::Builder::new().name("backup-keys".to_owned());
     reader

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use quorate_api::alarm::AlarmKind;
 use quorate_api::backup::archive::{ArchiveStatus, Gap};
-use quorate_backup::archive::{self, ArchiveError, Built, Target};
+use quorate_backup::archive::{self, ArchiveError, RebuiltState, Target};
 use quorate_engine::EngineKind;
 use quorate_env::real::Executor;
 use quorate_env::tasks::Task;
@@ -119,7 +119,7 @@ impl Archived {
         self.sim.status(1).cluster
     }
 
-    fn state_at(&self, target: Target, out: &mut Vec<u8>) -> Result<Built, ArchiveError> {
+    fn state_at(&self, target: Target, out: &mut Vec<u8>) -> Result<RebuiltState, ArchiveError> {
         let mut take = |replay: &Replay| replay.write_backup(out);
         archive::state_at(&self.place, (&self.cluster(), target), None, &mut take, &mut |_| ())
             .map(|cluster| cluster.root)
@@ -127,7 +127,7 @@ impl Archived {
 
     /// Restores the state at `target`, and checks that its digest matches the cluster's at that
     /// index.
-    fn checked(&self, target: Target) -> Result<Built, String> {
+    fn checked(&self, target: Target) -> Result<RebuiltState, String> {
         let built =
             self.state_at(target, &mut Vec::new()).map_err(|it| format!("{target:?}: {it}"))?;
         let had = self.sim.cluster.watch().digest_at(built.header.index.0);
