@@ -10,7 +10,7 @@ use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{Arg, ArgAction, ArgMatches, Command, ValueHint};
 
 use crate::commands::content;
-use crate::flags::table::{CommandTable, Flag, Offer, REST_SEPARATOR, ValueKind};
+use crate::flags::table::{CommandTable, Completion, Flag, REST_SEPARATOR, ValueKind};
 use crate::flags::{COMMANDS, GROUPS, foreign};
 use crate::settings::layers::{Layer, Source, truth};
 
@@ -26,7 +26,7 @@ pub(crate) struct Invocation {
 /// The purpose for which the clap command tree is built. The tree for parsing omits the allowed
 /// values, because values from all sources are validated later. The other trees list them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Use {
+pub(crate) enum TreePurpose {
     /// Parses a command line, or prints help.
     Parse,
     /// Generates shell completions.
@@ -36,7 +36,7 @@ pub(crate) enum Use {
 }
 
 /// Builds the clap tree of all commands.
-pub(crate) fn tree(purpose: Use) -> Command {
+pub(crate) fn tree(purpose: TreePurpose) -> Command {
     let commands = top_level(purpose);
     Command::new("quorate")
         .help_template(overview::template(&commands))
@@ -45,13 +45,13 @@ pub(crate) fn tree(purpose: Use) -> Command {
         .after_help("To try a three-node cluster on this host, run: quorate demo")
         .subcommand_required(true)
         .arg_required_else_help(true)
-        .disable_help_subcommand(purpose != Use::Parse)
+        .disable_help_subcommand(purpose != TreePurpose::Parse)
         .max_term_width(100)
         .subcommands(commands)
 }
 
 /// Builds the top-level commands in table order. A group takes the position of its first command.
-fn top_level(purpose: Use) -> Vec<Command> {
+fn top_level(purpose: TreePurpose) -> Vec<Command> {
     let mut commands: Vec<Command> = Vec::new();
     for table in COMMANDS {
         let Some((group, name)) = table.name.split_once(' ') else {
@@ -79,7 +79,7 @@ fn group(name: &'static str) -> Command {
         .disable_help_subcommand(true)
 }
 
-fn subcommand(name: &'static str, table: &'static CommandTable, purpose: Use) -> Command {
+fn subcommand(name: &'static str, table: &'static CommandTable, purpose: TreePurpose) -> Command {
     let after = match content::help(table) {
         Some(omitted) => format!("{}\n\n{omitted}", table.after),
         None => table.after.to_owned(),
@@ -133,19 +133,19 @@ fn arg(table: &CommandTable, flag: &'static Flag) -> Arg {
 }
 
 /// Adds the possible values to `arg`.
-fn offered(flag: &Flag, arg: Arg, purpose: Use) -> Arg {
+fn offered(flag: &Flag, arg: Arg, purpose: TreePurpose) -> Arg {
     match (purpose, flag.kind, flag.offer) {
-        (Use::Parse, ..) => arg,
+        (TreePurpose::Parse, ..) => arg,
         // A shell would offer the value after a space, where it is not accepted.
-        (Use::Complete, ValueKind::Switch, _) => {
+        (TreePurpose::Complete, ValueKind::Switch, _) => {
             Arg::new(flag.name).long(flag.name).help(flag.help).action(ArgAction::SetTrue)
         }
-        (_, _, Offer::OneOf(words)) | (Use::Complete, _, Offer::Also(words)) => {
+        (_, _, Completion::OneOf(words)) | (TreePurpose::Complete, _, Completion::Also(words)) => {
             arg.value_parser(PossibleValuesParser::new(words))
         }
-        (_, _, Offer::File) => arg.value_hint(ValueHint::FilePath),
-        (_, _, Offer::Directory) => arg.value_hint(ValueHint::DirPath),
-        (_, _, Offer::Nothing | Offer::Also(_)) => arg.value_hint(ValueHint::Other),
+        (_, _, Completion::File) => arg.value_hint(ValueHint::FilePath),
+        (_, _, Completion::Directory) => arg.value_hint(ValueHint::DirPath),
+        (_, _, Completion::Nothing | Completion::Also(_)) => arg.value_hint(ValueHint::Other),
     }
 }
 
@@ -177,7 +177,7 @@ pub(crate) fn parse(args: impl IntoIterator<Item = OsString>) -> Result<Invocati
             Some(_) => args.insert(2, "show".into()),
         }
     }
-    let matches = match tree(Use::Parse).try_get_matches_from(&args) {
+    let matches = match tree(TreePurpose::Parse).try_get_matches_from(&args) {
         Ok(matches) => matches,
         Err(error) => second_reading(&args, error)?,
     };
@@ -186,7 +186,7 @@ pub(crate) fn parse(args: impl IntoIterator<Item = OsString>) -> Result<Invocati
         None => find(name).zip(Some(matches)),
     });
     let (table, matches) = found.ok_or_else(|| {
-        tree(Use::Parse).error(ErrorKind::MissingSubcommand, "a command is missing")
+        tree(TreePurpose::Parse).error(ErrorKind::MissingSubcommand, "a command is missing")
     })?;
     Ok(Invocation { table, flags: layer(table, matches) })
 }
@@ -218,7 +218,9 @@ fn second_reading(args: &[OsString], error: clap::Error) -> Result<ArgMatches, c
     if joined.len() == args.len() {
         return Err(error);
     }
-    tree(Use::Parse).try_get_matches_from(&joined).or_else(|error| second_reading(&joined, error))
+    tree(TreePurpose::Parse)
+        .try_get_matches_from(&joined)
+        .or_else(|error| second_reading(&joined, error))
 }
 
 /// Returns `args` with each `--switch true` rewritten as `--switch=true`.
@@ -260,12 +262,12 @@ fn layer(table: &CommandTable, matches: &ArgMatches) -> Layer {
 
 /// Formats `text` as a clap error, which includes the command's usage.
 pub(crate) fn wrong_usage(table: &CommandTable, text: &str) -> clap::Error {
-    let mut root = tree(Use::Parse);
+    let mut root = tree(TreePurpose::Parse);
     root.build();
     let found = table.name.split(' ').try_fold(&mut root, Command::find_subcommand_mut);
     match found {
         Some(command) => command.error(ErrorKind::ValueValidation, text),
-        None => tree(Use::Parse).error(ErrorKind::ValueValidation, text),
+        None => tree(TreePurpose::Parse).error(ErrorKind::ValueValidation, text),
     }
 }
 
@@ -280,7 +282,7 @@ mod tests {
 
     #[test]
     fn clap_accepts_the_command_tree() {
-        for purpose in [Use::Parse, Use::Complete, Use::Read] {
+        for purpose in [TreePurpose::Parse, TreePurpose::Complete, TreePurpose::Read] {
             tree(purpose).debug_assert();
         }
     }

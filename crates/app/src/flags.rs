@@ -183,7 +183,7 @@ pub(crate) const GROUPS: &[(&str, &str)] = &[
 mod tests {
     use std::collections::BTreeSet;
 
-    use super::table::Offer;
+    use super::table::Completion;
     use super::*;
 
     #[test]
@@ -205,8 +205,8 @@ mod tests {
     fn files_and_directories_are_offered_where_one_is_named() {
         for flag in COMMANDS.iter().flat_map(|table| table.flags()) {
             let offer = match flag.value {
-                "FILE" => Offer::File,
-                "DIR" => Offer::Directory,
+                "FILE" => Completion::File,
+                "DIR" => Completion::Directory,
                 _ => continue,
             };
             assert_eq!(flag.offer, offer, "{}", flag.name);
@@ -216,7 +216,7 @@ mod tests {
     #[test]
     fn completion_values_are_documented_and_include_the_default() {
         for flag in COMMANDS.iter().flat_map(|table| table.flags()) {
-            if let Offer::OneOf(words) | Offer::Also(words) = flag.offer {
+            if let Completion::OneOf(words) | Completion::Also(words) = flag.offer {
                 assert!(words.iter().all(|word| flag.help.contains(word)), "{}", flag.name);
                 assert!(flag.default.is_empty() || words.contains(&flag.default), "{}", flag.name);
             }

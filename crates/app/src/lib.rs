@@ -64,7 +64,7 @@ fn run_command(args: Vec<std::ffi::OsString>, version: &'static str) -> ExitCode
     }
     let for_programs = output::is_for_programs(table, &invocation.flags);
     let advice = output::advice::Advice::of(table, &invocation.flags);
-    let mut out = output::Said::new(std::io::stdout().lock());
+    let mut out = output::TrackedStdout::new(std::io::stdout().lock());
     let outcome = match table.name {
         "serve" if is_demo_node => demo::child::run(invocation.flags, version, &mut out),
         "serve" => serve::run(invocation.flags, version, &mut out),

@@ -34,12 +34,12 @@ pub(crate) fn chosen(layers: &Layers) -> Result<Output, Failure> {
 
 /// Standard output, and whether anything was written to it.
 #[derive(Debug)]
-pub(crate) struct Said<W> {
+pub(crate) struct TrackedStdout<W> {
     inner: W,
     any: bool,
 }
 
-impl<W: Write> Said<W> {
+impl<W: Write> TrackedStdout<W> {
     /// Wraps `inner`; nothing was written yet.
     pub(crate) fn new(inner: W) -> Self {
         Self { inner, any: false }
@@ -58,7 +58,7 @@ impl<W: Write> Said<W> {
     }
 }
 
-impl<W: Write> Write for Said<W> {
+impl<W: Write> Write for TrackedStdout<W> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         self.any = true;
         self.inner.write(bytes)
@@ -115,11 +115,11 @@ mod tests {
 
     #[test]
     fn a_json_error_is_written_only_if_there_was_no_output() {
-        let mut said = Said::new(Vec::new());
+        let mut said = TrackedStdout::new(Vec::new());
         said.fail("down").unwrap();
         let value: Value = serde_json::from_slice(&said.inner).unwrap();
         assert_eq!(value, json!({ "error": "down" }));
-        let mut said = Said::new(Vec::new());
+        let mut said = TrackedStdout::new(Vec::new());
         said.write_all(b"{}").unwrap();
         said.fail("down").unwrap();
         assert_eq!(said.inner, b"{}");

@@ -468,7 +468,7 @@ fn secrets(layers: &Layers, own: Option<Vec<u8>>) -> Result<Secret, Failure> {
 mod tests {
     use super::*;
     use crate::flags::SERVE;
-    use crate::flags::table::Offer;
+    use crate::flags::table::Completion;
     use crate::settings::layers::{Layer, Source};
 
     fn layer(source: Source, values: &[(&'static str, &str)]) -> Layer {
@@ -575,15 +575,15 @@ mod tests {
     fn completions_offer_exactly_the_accepted_values() {
         for flag in SERVE.flags() {
             let words = match flag.offer {
-                Offer::OneOf(words) => {
+                Completion::OneOf(words) => {
                     let mut sorted = words.to_vec();
                     sorted.sort_unstable();
                     let all = format!("it must be {}", sorted.join(" or "));
                     assert!(refusal(flag.name, "nosuch").ends_with(&all), "{}", flag.name);
                     words
                 }
-                Offer::Also(words) => words,
-                Offer::Nothing | Offer::File | Offer::Directory => continue,
+                Completion::Also(words) => words,
+                Completion::Nothing | Completion::File | Completion::Directory => continue,
             };
             // TLS needs a certificate.
             let given = [("tls-cert", "c"), ("tls-key", "k"), ("tls-client-ca", "a")];

@@ -37,7 +37,7 @@ use serde_json::{Value, json};
 use self::download::Source;
 use self::input::{Input, Newest};
 use self::keys::Counter;
-use self::place::{Place, failed};
+use self::place::{BackupLocation, failed};
 use self::upload::{Target, is_unread};
 use crate::commands::destination::{self, STANDARD};
 use crate::failure::Failure;
@@ -103,7 +103,7 @@ pub(crate) fn create(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
     let layers = tool::layers(BACKUP_CREATE, flags, Protocol::Http)?;
     let json = wants_json(&layers)?;
     let missing = || Failure::usage("specify a file, a directory, or - for standard output");
-    let target = Place::of(&layers, "file")?.ok_or_else(missing)?;
+    let target = BackupLocation::of(&layers, "file")?.ok_or_else(missing)?;
     let (addrs, keys) = (tool::addrs(&layers)?, encryption::keys(&layers)?);
     let stale = layers
         .parse("stale", |text| settings::choice(text, &[("true", true), ("false", false)]))?;
@@ -126,12 +126,12 @@ pub(crate) fn create(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
     // Handle signals, so that an incomplete backup is removed before the command exits.
     let on_signals = || stop::on_signals(false, None).map_err(failed);
     let (checked, target) = match target {
-        Place::Local(path) => {
+        BackupLocation::Local(path) => {
             let stop = (path != STANDARD).then(on_signals).transpose()?;
             let fill = |sink: &mut dyn Write| fetch(sink, stop.as_ref());
             (destination::write(&path, "a backup", out, fill)?, path)
         }
-        Place::S3(location) => {
+        BackupLocation::S3(location) => {
             let target = Target::of(&layers, &location, keys.clone())?;
             // If the node has a problem, the request for the backup reports it.
             let node = executor.run(server.ask(&env, "GET /v1/node", &Value::Null)).ok();
@@ -170,7 +170,8 @@ pub(crate) fn list(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
     let json = wants_json(&layers)?;
     let layers = discovery::with_location(layers)?;
     let missing = || Failure::usage(state::NO_LOCATION);
-    let destination = Place::of(&layers, "place")?.ok_or_else(missing)?.destination(&layers)?;
+    let destination =
+        BackupLocation::of(&layers, "place")?.ok_or_else(missing)?.destination(&layers)?;
     let mut counter = Counter::new(&*destination);
     let backups = place::backups_in(&*destination)?;
     let clusters =
@@ -323,14 +324,14 @@ struct NewNode<'a> {
 }
 
 /// The result of a restore, the output fields that describe its source, and a notice for the user.
-type Made = (Restored, Vec<(&'static str, Value)>, String);
+type RestoreOutput = (Restored, Vec<(&'static str, Value)>, String);
 
 /// Restores the file that the user has named, or the newest state of a location.
 fn restore_newest(
     layers: &Layers,
     (dir, json): (&str, bool),
     node: NewNode<'_>,
-) -> Result<Made, Failure> {
+) -> Result<RestoreOutput, Failure> {
     let backup = Input::of(layers, "file", Newest::OfOneCluster)?;
     keys::warn_of_loss(layers, &backup, dir);
     if spans::is_outdated(&backup)? {

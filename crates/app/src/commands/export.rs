@@ -142,7 +142,7 @@ fn receive(from: &mut Connection, target: Target, sink: &mut dyn Write) -> Outco
     let addr = from.addr.clone();
     let transfer = Transfer::begin(from)?;
     let (part, progress) = (io::Cursor::default(), Progress::new());
-    let mut passing = Passing { transfer, sink, part, progress, bytes: 0, halt: None };
+    let mut passing = TeeReader { transfer, sink, part, progress, bytes: 0, halt: None };
     let read = read(&mut passing, target);
     if let Some(halt) = passing.halt.take_if(|_| !is_broken_off(&read)) {
         return Err(match halt {
@@ -170,7 +170,7 @@ fn is_broken_off(read: &Result<Contents, quorate_rdb::Error>) -> bool {
 }
 
 /// Parses the export. Stops early once no target server could load the file.
-fn read(input: &mut Passing<'_>, target: Target) -> Result<Contents, quorate_rdb::Error> {
+fn read(input: &mut TeeReader<'_>, target: Target) -> Result<Contents, quorate_rdb::Error> {
     let mut reader = Reader::new(BufReader::new(input))?;
     let (version, servers) = (reader.version().to_string(), Servers::of(reader.version(), target));
     let mut contents = Contents { version, servers, ..Contents::default() };
@@ -205,7 +205,7 @@ fn unwritable(error: &io::Error) -> Halt {
 }
 
 /// A reader that copies all data it reads from a transfer to `sink`.
-struct Passing<'a> {
+struct TeeReader<'a> {
     transfer: Transfer<'a>,
     sink: &'a mut dyn Write,
     part: io::Cursor<Vec<u8>>,
@@ -215,7 +215,7 @@ struct Passing<'a> {
     halt: Option<Halt>,
 }
 
-impl Passing<'_> {
+impl TeeReader<'_> {
     fn fetch_part(&mut self) -> Outcome<()> {
         let part = self.transfer.next_bytes()?.unwrap_or_default();
         self.sink.write_all(part).map_err(|error| unwritable(&error))?;
@@ -226,7 +226,7 @@ impl Passing<'_> {
     }
 }
 
-impl Read for Passing<'_> {
+impl Read for TeeReader<'_> {
     fn read(&mut self, buf: &mut [u8]) -> io::Result<usize> {
         if self.part.position() == self.part.get_ref().len() as u64
             && let Err(halt) = self.fetch_part()

@@ -50,14 +50,14 @@ async fn members(layers: &Layers) -> Result<Members, Failure> {
 }
 
 /// The output options for a list.
-struct Wanted {
+struct ListOptions {
     output: Output,
     /// The field by which rows are grouped and summed.
     by: Option<&'static str>,
     limit: usize,
 }
 
-impl Wanted {
+impl ListOptions {
     fn of(layers: &Layers, groups: &[&'static str]) -> Result<Self, Failure> {
         let output = output::chosen(layers)?;
         let groups = Vec::from_iter(groups.iter().map(|it| (*it, *it)));
@@ -131,7 +131,7 @@ impl List {
 
     fn show(
         mut self,
-        wanted: &Wanted,
+        wanted: &ListOptions,
         columns: &[Column<'_>],
         out: &mut dyn Write,
     ) -> Result<(), Failure> {

@@ -42,7 +42,7 @@ const CAUGHT_UP_LAG: u64 = 256;
 
 /// The request that a command makes.
 #[derive(Debug)]
-struct Order {
+struct MemberRequest {
     operation: Operation<Done>,
     /// The member that the command removes.
     removes: Option<String>,
@@ -51,12 +51,12 @@ struct Order {
     /// The message to print on completion.
     done: String,
     /// The condition to wait for before the command completes.
-    until: Option<Until>,
+    until: Option<WaitCondition>,
 }
 
 /// The condition for which a membership command waits.
 #[derive(Clone, Debug, PartialEq, Eq)]
-enum Until {
+enum WaitCondition {
     /// The member (name or address) has a vote.
     Votes(String),
     /// The member is a learner that has caught up.
@@ -67,13 +67,13 @@ enum Until {
     Yields(String),
 }
 
-impl Order {
-    fn new(operation: Operation<Done>, done: String, until: Option<Until>) -> Self {
+impl MemberRequest {
+    fn new(operation: Operation<Done>, done: String, until: Option<WaitCondition>) -> Self {
         Self { operation, removes: None, successor: None, done, until }
     }
 }
 
-impl Until {
+impl WaitCondition {
     fn member(&self) -> &str {
         let (Self::Votes(name) | Self::Follows(name) | Self::Succeeds(name) | Self::Yields(name)) =
             self;
@@ -156,7 +156,7 @@ fn require<'a>(view: &'a Membership, name: &str) -> Result<&'a Member, Failure> 
 
 /// Builds the command's request. Returns `None` if the command only lists members, or if it needs
 /// `at`, the address of the named member, and `at` is missing.
-fn order(layers: &Layers, at: Option<String>) -> Result<Option<Order>, Failure> {
+fn order(layers: &Layers, at: Option<String>) -> Result<Option<MemberRequest>, Failure> {
     let addr = |name: &str| {
         layers.require(name, settings::other_node, "specify the address of the new node")
     };
@@ -168,43 +168,46 @@ fn order(layers: &Layers, at: Option<String>) -> Result<Option<Order>, Failure> 
     Ok(Some(match command {
         "add" => {
             let (node, learner) = (addr("node")?, layers.is_on("learner")?);
-            let until =
-                if learner { Until::Follows(node.clone()) } else { Until::Votes(node.clone()) };
+            let until = if learner {
+                WaitCondition::Follows(node.clone())
+            } else {
+                WaitCondition::Votes(node.clone())
+            };
             let operation = operations::add_member(&node, id, learner);
-            Order::new(operation, format!("{node} is a member"), waits.then_some(until))
+            MemberRequest::new(operation, format!("{node} is a member"), waits.then_some(until))
         }
         "replace" => {
             let Some(node) = layers.parse("with", settings::other_node)?.or(at) else {
                 return Ok(None);
             };
-            let order = Order::new(
+            let order = MemberRequest::new(
                 operations::replace_member(member, &node, id),
                 format!("{node} takes the place of {member}"),
-                waits.then(|| Until::Succeeds(node.clone())),
+                waits.then(|| WaitCondition::Succeeds(node.clone())),
             );
-            Order { successor: Some(node), ..order }
+            MemberRequest { successor: Some(node), ..order }
         }
-        "promote" => Order::new(
+        "promote" => MemberRequest::new(
             operations::promote_member(member),
             format!("{member} {} a vote", if waits { "has" } else { "will get" }),
-            waits.then(|| Until::Votes(member.to_owned())),
+            waits.then(|| WaitCondition::Votes(member.to_owned())),
         ),
-        "demote" => Order::new(
+        "demote" => MemberRequest::new(
             operations::demote_member(member, caution),
             format!("{member} is a learner"),
-            (caution != Caution::Force).then(|| Until::Yields(member.to_owned())),
+            (caution != Caution::Force).then(|| WaitCondition::Yields(member.to_owned())),
         ),
         "remove" => {
             let done = format!("{member} is no longer a member, and stops automatically");
-            let order = Order::new(operations::remove_member(member, caution), done, None);
-            Order { removes: Some(member.to_owned()), ..order }
+            let order = MemberRequest::new(operations::remove_member(member, caution), done, None);
+            MemberRequest { removes: Some(member.to_owned()), ..order }
         }
         "transfer" if member == "any" => {
             let done = "leadership was handed over".to_owned();
-            Order::new(operations::transfer_leadership(None), done, None)
+            MemberRequest::new(operations::transfer_leadership(None), done, None)
         }
         // The message is also true if the member was the leader before.
-        "transfer" => Order::new(
+        "transfer" => MemberRequest::new(
             operations::transfer_leadership(Some(member)),
             format!("{member} leads"),
             None,
@@ -216,7 +219,7 @@ fn order(layers: &Layers, at: Option<String>) -> Result<Option<Order>, Failure> 
 async fn carry_out(
     env: &Env,
     server: &Server,
-    order: &Order,
+    order: &MemberRequest,
     losing_vote: Option<&str>,
     output: Output,
     out: &mut dyn Write,
@@ -233,7 +236,7 @@ async fn carry_out(
         None => asking.await?,
     }
     let otherwise = match &order.until {
-        None | Some(Until::Yields(_)) => None,
+        None | Some(WaitCondition::Yields(_)) => None,
         Some(until) => wait(&mut watch, until).await?,
     };
     if let Some(until) = order.until.as_ref().filter(|_| waits_for_shards) {
@@ -287,7 +290,7 @@ async fn kept_as_spare(watch: &Watch<'_>, member: &Member, name: &str) -> Option
 
 /// Waits until the member has the requested role, and shows the progress. Returns a message if the
 /// member policy assigned a different role.
-async fn wait(watch: &mut Watch<'_>, until: &Until) -> Result<Option<String>, Failure> {
+async fn wait(watch: &mut Watch<'_>, until: &WaitCondition) -> Result<Option<String>, Failure> {
     let (env, name) = (watch.env, until.member());
     let (mut last_state, mut moved_at) = (None, env.clock.now());
     let mut progress = Progress::new();
@@ -521,7 +524,7 @@ mod tests {
     use super::*;
     use crate::cli;
 
-    fn ordered(args: &[&str]) -> Result<Option<Order>, Failure> {
+    fn ordered(args: &[&str]) -> Result<Option<MemberRequest>, Failure> {
         let args = [&["quorate", "member"], args].concat();
         let parsed = cli::parse(args.iter().map(std::ffi::OsString::from)).unwrap();
         let defaults = Layer::of_defaults(parsed.table);

@@ -22,7 +22,7 @@ use crate::settings::{self, path};
 
 /// The parsed options of a recovery.
 #[derive(Clone, Copy, Debug)]
-struct Order {
+struct RecoverOptions {
     confirmation: Confirmation,
     options: Options,
     /// If set, only this shard is recovered.
@@ -60,7 +60,7 @@ pub(crate) fn run(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
              cannot select the root group (0), or be combined with --take-over or --engine",
         ));
     }
-    let order = Order { confirmation, options, shard };
+    let order = RecoverOptions { confirmation, options, shard };
     let env = quorate::env::real::env();
     #[cfg(feature = "failpoints")]
     let env = crate::serve::failpoints::armed(env, Path::new(&dir))?;
@@ -71,11 +71,11 @@ pub(crate) fn run(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
 async fn carry_out(
     env: &Env,
     dir: &Path,
-    order: Order,
+    order: RecoverOptions,
     output: Output,
     out: &mut dyn Write,
 ) -> Result<(), Failure> {
-    let Order { confirmation, options, shard } = order;
+    let RecoverOptions { confirmation, options, shard } = order;
     let told = |error| failure_in(dir, &error);
     // If an earlier recovery was interrupted, the old state is gone. That recovery is then finished
     // first.
@@ -138,7 +138,7 @@ fn failure_in(dir: &Path, error: &quorate::recover::RecoverError) -> Failure {
 /// Shows what the recovery keeps and loses. Fails if it is impossible, or the operator declines.
 fn review(
     survivor: &Survivor,
-    Order { confirmation, options, .. }: Order,
+    RecoverOptions { confirmation, options, .. }: RecoverOptions,
     now_ms: u64,
     output: Output,
     out: &mut dyn Write,

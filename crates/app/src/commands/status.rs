@@ -33,7 +33,7 @@ use crate::settings::layers::{Layer, Layers};
 use crate::settings::{tls, tool};
 
 /// The options of `quorate status`.
-pub(crate) struct Question {
+pub(crate) struct StatusOptions {
     /// The addresses of the nodes to query.
     pub(crate) addrs: Vec<String>,
     /// The user and its password.
@@ -67,7 +67,7 @@ pub(crate) fn run(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
     view.trouble().map_or(Ok(()), |text| Err(Failure::Other(text)))
 }
 
-fn check(layers: &Layers) -> Result<Question, Failure> {
+fn check(layers: &Layers) -> Result<StatusOptions, Failure> {
     let output = output::chosen(layers)?;
     let interval = layers.parse("interval", |text| {
         duration::parse(text, Some(SECOND), SECOND..=Duration::from_hours(1))
@@ -75,7 +75,7 @@ fn check(layers: &Layers) -> Result<Question, Failure> {
     let interval = interval.filter(|_| layers.is_on("watch") == Ok(true));
     let (addrs, login) = (tool::addrs(layers)?, tool::login(layers)?);
     let node = layers.get("node").map(|given| given.text.to_owned());
-    Ok(Question { addrs, login, node, output, interval })
+    Ok(StatusOptions { addrs, login, node, output, interval })
 }
 
 /// The cluster status that the command displays.
@@ -90,7 +90,7 @@ pub(crate) struct View {
 }
 
 impl View {
-    async fn ask(env: &Env, question: &Question) -> Result<Self, Failure> {
+    async fn ask(env: &Env, question: &StatusOptions) -> Result<Self, Failure> {
         let found = Members::find(env, &question.addrs, question.login.as_ref()).await;
         let mut members = found.map_err(Failure::unanswered)?;
         let rows =

@@ -14,8 +14,8 @@ use quorate_env::Env;
 use serde_json::{Value, json};
 
 use self::plot::Plot;
-use crate::commands::status::Question;
-use crate::commands::status::own::{self, Own, Row};
+use crate::commands::status::StatusOptions;
+use crate::commands::status::own::{self, Row, SelfReport};
 use crate::commands::status::shards;
 use crate::failure::Failure;
 use crate::output::Output;
@@ -28,7 +28,7 @@ const CLEAR: &str = "\x1b[H\x1b[J";
 
 /// The result of one round: for each member its own report, or the reason why there is none.
 #[derive(Debug)]
-struct Look {
+struct PollResult {
     /// The report that names the members.
     from: Report,
     rows: Vec<Row>,
@@ -46,7 +46,7 @@ struct Rates {
 impl Rates {
     /// Computes the rates from the members that responded in both rounds. Each member applies all
     /// writes of its shards, but serves only its own reads.
-    fn between(before: &Look, now: &Look) -> Self {
+    fn between(before: &PollResult, now: &PollResult) -> Self {
         let (mut rates, mut led) = (Self { writes: 0, reads: 0 }, 0);
         for report in now.reports() {
             let Some(old) = before.reports().find(|old| old.id == report.id) else { continue };
@@ -71,14 +71,14 @@ impl Rates {
 /// No node could be reached in the first round, or the output is closed.
 pub(crate) async fn run(
     env: &Env,
-    question: &Question,
+    question: &StatusOptions,
     advice: &Advice,
     interval: Duration,
     out: &mut dyn Write,
 ) -> Result<(), Failure> {
     let mut known = question.addrs.clone();
     let mut first = true;
-    let mut before: Option<Look> = None;
+    let mut before: Option<PollResult> = None;
     let (mut writes, mut reads) = (Plot::default(), Plot::default());
     loop {
         let next = env.clock.now() + interval;
@@ -106,14 +106,14 @@ pub(crate) async fn run(
     }
 }
 
-async fn look(env: &Env, known: &[String], question: &Question) -> Result<Look, String> {
+async fn look(env: &Env, known: &[String], question: &StatusOptions) -> Result<PollResult, String> {
     let mut members = Members::find(env, known, question.login.as_ref()).await?;
     let rows = own::ask(&mut members, question.node.as_deref()).await?;
-    Ok(Look { from: members.report().clone(), rows, rates: None })
+    Ok(PollResult { from: members.report().clone(), rows, rates: None })
 }
 
 fn show(
-    look: Result<&Look, &String>,
+    look: Result<&PollResult, &String>,
     [writes, reads]: [&Plot; 2],
     output: Output,
     advice: &Advice,
@@ -121,15 +121,15 @@ fn show(
 ) -> Result<(), Failure> {
     match output {
         Output::Json => {
-            let value = look.map_or_else(|text| json!({ "trouble": text }), Look::json);
+            let value = look.map_or_else(|text| json!({ "trouble": text }), PollResult::json);
             writeln!(out, "{value}")?;
         }
         Output::Table => {
             if std::io::stdout().is_terminal() {
                 write!(out, "{CLEAR}")?;
             }
-            let lines =
-                look.map_or_else(|text| vec![format!("no node responds: {text}")], Look::lines);
+            let lines = look
+                .map_or_else(|text| vec![format!("no node responds: {text}")], PollResult::lines);
             for line in lines {
                 writeln!(out, "{}", advice.completed(&line))?;
             }
@@ -142,7 +142,7 @@ fn show(
     Ok(())
 }
 
-impl Look {
+impl PollResult {
     /// The reports of the members that have answered.
     fn reports(&self) -> impl Iterator<Item = &Report> {
         self.rows.iter().filter_map(Row::report)
@@ -193,7 +193,7 @@ impl Look {
     fn json(&self) -> Value {
         let describe = |Row { id, addr, own }: &Row| match own {
             Err(why) => json!({ "id": id, "addr": addr, "trouble": why }),
-            Ok(Own { report: it, engine, disk_free_bytes }) => json!({
+            Ok(SelfReport { report: it, engine, disk_free_bytes }) => json!({
                 "id": id, "addr": addr, "role": it.role, "term": it.term, "commit": it.commit,
                 "applied": it.applied, "lag": self.lag(it),
                 "log_bytes": it.log_bytes,
@@ -222,7 +222,7 @@ impl Look {
 }
 
 /// Returns the table cells for one member.
-fn cells(row: &Row, look: &Look) -> Vec<String> {
+fn cells(row: &Row, look: &PollResult) -> Vec<String> {
     let figures = |it: &Report| {
         let us = it.fsync_p99_us;
         [
@@ -245,7 +245,7 @@ mod tests {
     use super::*;
     use crate::commands::status::reports::TEXT;
 
-    fn look() -> Look {
+    fn look() -> PollResult {
         let mut leader = Report::parse(TEXT).unwrap();
         (leader.commit, leader.applied, leader.log_last) = (90, 90, 91);
         (leader.log_bytes, leader.fsync_p99_us) = (128 << 20, 1_234);
@@ -257,8 +257,11 @@ mod tests {
         };
         let slow =
             Report { disk_slow: "the log's disk takes 900 ms for a write".to_owned(), ..slow };
-        let own =
-            |report| Own { report, engine: "disk".to_owned(), disk_free_bytes: Some(3 << 29) };
+        let own = |report| SelfReport {
+            report,
+            engine: "disk".to_owned(),
+            disk_free_bytes: Some(3 << 29),
+        };
         let row = |id: &str, report: Result<_, _>| Row {
             id: id.to_owned(),
             addr: format!("{id}:1"),
@@ -269,7 +272,7 @@ mod tests {
             row("n2", Ok(slow)),
             row("n3", Err("refused".to_owned())),
         ];
-        Look { from: leader, rows, rates: None }
+        PollResult { from: leader, rows, rates: None }
     }
 
     #[test]
@@ -295,7 +298,7 @@ mod tests {
         let (before, mut now) = (look(), look());
         assert!(!before.lines()[0].contains("writes/s"), "there is nothing to compare with");
         for row in &mut now.rows {
-            if let Ok(Own { report, .. }) = &mut row.own {
+            if let Ok(SelfReport { report, .. }) = &mut row.own {
                 report.wall_us += 2_000_000;
                 report.commands = (report.commands.0 + 20, report.commands.1 + 10);
             }

@@ -45,7 +45,7 @@ pub(super) struct Plan {
 
 /// The content of a demo's directory.
 #[derive(Debug, Default)]
-struct Before {
+struct DirContents {
     /// The first port; `None` when there is no demo.
     port: Option<u16>,
     /// Numbers of nodes that were not removed from their cluster.
@@ -80,7 +80,7 @@ impl Plan {
         let dir =
             layers.require("dir", path::resolve, "specify a directory for the demo's data")?;
         let dir = PathBuf::from(dir);
-        let Before { port: before, nodes: found, removed } = look(&dir)?;
+        let DirContents { port: before, nodes: found, removed } = look(&dir)?;
         let has = found.len();
         if has > wanted.unwrap_or(has) {
             return Err(Failure::Other(format!(
@@ -218,15 +218,17 @@ impl Plan {
 }
 
 /// Reads the directory `dir`.
-fn look(dir: &Path) -> Result<Before, Failure> {
+fn look(dir: &Path) -> Result<DirContents, Failure> {
     let failed = |error: std::io::Error| Failure::Other(format!("{}: {error}", dir.display()));
     let names = match std::fs::read_dir(dir) {
         Ok(entries) => entries.collect::<Result<Vec<_>, _>>().map_err(failed)?,
-        Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(Before::default()),
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => {
+            return Ok(DirContents::default());
+        }
         Err(error) => return Err(failed(error)),
     };
     if names.is_empty() {
-        return Ok(Before::default());
+        return Ok(DirContents::default());
     }
     let text = std::fs::read_to_string(dir.join(PORT_FILE)).unwrap_or_default();
     let port = text.trim().parse().map_err(|_| {
@@ -238,7 +240,7 @@ fn look(dir: &Path) -> Result<Before, Failure> {
     let there = (1..=NUMBER_MAX).filter(|number| dir.join(Plan::id(*number)).is_dir());
     let (removed, nodes) =
         there.partition(|number| inspect::was_removed(&dir.join(Plan::id(*number))));
-    Ok(Before { port: Some(port), nodes, removed })
+    Ok(DirContents { port: Some(port), nodes, removed })
 }
 
 #[cfg(test)]

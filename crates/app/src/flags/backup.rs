@@ -5,7 +5,7 @@ use super::s3::S3;
 use super::shared::{
     ADDR, CONFIG, ENGINES, OUTPUT, PASSWORD, TLS, TLS_CA, TLS_CERT, TLS_KEY, TLS_NAME, USER,
 };
-use super::table::{CommandTable, Family, Flag, Offer};
+use super::table::{CommandTable, Completion, Family, Flag};
 
 const INPUT: Flag = Flag::word(
     "file",
@@ -14,7 +14,7 @@ const INPUT: Flag = Flag::word(
      s3://BUCKET/PREFIX selects the newest backup that `quorate backup list` shows at that \
      location. Default: backup-to in the --config file.",
 )
-.offer(Offer::File)
+.offer(Completion::File)
 .optional();
 const NODE_CONFIG: Flag =
     Flag::file("config", "A node's configuration file. Only its backup and S3 settings are used.")
@@ -30,7 +30,7 @@ const PLACE: Flag = Flag::word(
     "The backup location, either a directory or s3://BUCKET/PREFIX. Default: backup-to in the \
      --config file, or else backup-to of the node in --addr or the saved connection.",
 )
-.offer(Offer::Directory)
+.offer(Completion::Directory)
 .optional();
 /// The flags for the node that `list` and `log` query if no backup location is given.
 const CONNECTION: Family = Family {
@@ -67,7 +67,7 @@ pub(super) const UNTIL: Flag = Flag::value(
      timestamp with a time zone such as 2026-12-30T14:02:07Z, or `end` for the latest archived \
      state.",
 )
-.offer(Offer::Also(&["end"]))
+.offer(Completion::Also(&["end"]))
 .on_command_line_only();
 pub(super) const CLUSTER: Flag = Flag::value(
     "cluster",
@@ -98,7 +98,7 @@ pub(super) const CREATE: CommandTable = CommandTable {
                      generates a file name. The retention settings for scheduled backups never \
                      delete that file.",
                 )
-                .offer(Offer::File),
+                .offer(Completion::File),
                 ADDR,
                 CONFIG,
                 USER,
@@ -294,6 +294,6 @@ pub(super) const KEYGEN: CommandTable = CommandTable {
     families: &[Family {
         heading: "Options",
         flags: &[Flag::word("file", "FILE", "The key file to create, or - for standard output.")
-            .offer(Offer::File)],
+            .offer(Completion::File)],
     }],
 };

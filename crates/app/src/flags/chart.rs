@@ -6,7 +6,7 @@ use std::path::Path;
 use serde_json::Value;
 
 use super::SERVE;
-use super::table::{Flag, Offer, ValueKind};
+use super::table::{Completion, Flag, ValueKind};
 
 /// The flags that the chart does not expose. The chart decides how its pods find, reach and trust
 /// each other, and pods can't write files outside the data directory.
@@ -46,7 +46,7 @@ fn each_flag_is_a_value_of_the_chart_or_is_set_by_it_or_is_left_out_on_purpose()
     for (name, rule) in settings {
         let flag = SERVE.flag(name).unwrap_or_else(|| panic!("there is no flag --{name}"));
         assert_eq!(rule["type"] == "boolean", flag.kind == ValueKind::Switch, "{name}");
-        if let Offer::OneOf(words) = flag.offer {
+        if let Completion::OneOf(words) = flag.offer {
             let allowed = rule["enum"].as_array().unwrap().iter().filter_map(Value::as_str);
             assert_eq!(BTreeSet::from_iter(allowed), words.iter().copied().collect(), "{name}");
         }

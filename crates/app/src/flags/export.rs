@@ -3,7 +3,7 @@
 use super::shared::{
     CONFIG, OUTPUT, PASSWORD, REDIS_ADDR, TLS, TLS_CA, TLS_CERT, TLS_KEY, TLS_NAME, USER,
 };
-use super::table::{CommandTable, Family, Flag, Offer};
+use super::table::{CommandTable, Completion, Family, Flag};
 
 pub(super) const TABLE: CommandTable = CommandTable {
     name: "export",
@@ -18,7 +18,7 @@ pub(super) const TABLE: CommandTable = CommandTable {
         heading: "Options",
         flags: &[
             Flag::word("file", "FILE", "The RDB file to write, or - for standard output.")
-                .offer(Offer::File),
+                .offer(Completion::File),
             Flag::value(
                 "for",
                 "SERVER",
@@ -26,7 +26,7 @@ pub(super) const TABLE: CommandTable = CommandTable {
                  have no common encoding for hash fields with a TTL. If the data contains such \
                  fields, `any` is equivalent to `redis`.",
             )
-            .offer(Offer::OneOf(&["any", "redis", "redis-7", "valkey"]))
+            .offer(Completion::OneOf(&["any", "redis", "redis-7", "valkey"]))
             .default("any")
             .on_command_line_only(),
             REDIS_ADDR,

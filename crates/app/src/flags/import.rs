@@ -6,7 +6,7 @@ use super::s3::S3;
 use super::shared::{
     CONFIG, OUTPUT, PASSWORD, TLS, TLS_CA, TLS_CERT, TLS_KEY, TLS_NAME, USER, YES,
 };
-use super::table::{CommandTable, Family, Flag, Offer};
+use super::table::{CommandTable, Completion, Family, Flag};
 
 const OPTIONS: &[Flag] = &[
     Flag::word(
@@ -21,7 +21,7 @@ const OPTIONS: &[Flag] = &[
          --until, the log archive at that location is used. Default: backup-to in the --config \
          file.",
     )
-    .offer(Offer::File)
+    .offer(Completion::File)
     .optional(),
     Flag::switch(
         "check",
@@ -75,7 +75,7 @@ const OPTIONS: &[Flag] = &[
         "KEYS",
         "How many keys per database to compare with the source after the import: all, or a number.",
     )
-    .offer(Offer::Also(&["all"]))
+    .offer(Completion::Also(&["all"]))
     .default("all"),
     Flag::dir(
         "spool-dir",

@@ -2,7 +2,7 @@
 
 use quorate_backup::s3::Encryption;
 
-use super::table::{Family, Flag, Offer};
+use super::table::{Completion, Family, Flag};
 
 pub(crate) const S3: Family = Family {
     heading: "S3",
@@ -30,7 +30,7 @@ pub(crate) const S3: Family = Family {
              if set, otherwise `virtual-host` for AWS and `path` for a custom endpoint.",
         )
         .reloaded_on_sighup()
-        .offer(Offer::OneOf(&["path", "virtual-host"])),
+        .offer(Completion::OneOf(&["path", "virtual-host"])),
         Flag::file(
             "s3-ca",
             "The CA certificates for verifying the S3 server. Default: AWS_CA_BUNDLE or the AWS \
@@ -62,7 +62,7 @@ pub(crate) const S3: Family = Family {
              precedence. Default: no role is used, and no metadata service is contacted.",
         )
         .reloaded_on_sighup()
-        .offer(Offer::OneOf(&["auto", "web-identity", "container", "instance"])),
+        .offer(Completion::OneOf(&["auto", "web-identity", "container", "instance"])),
         Flag::value(
             "s3-sse",
             "ALGORITHM",
@@ -70,7 +70,7 @@ pub(crate) const S3: Family = Family {
              aws:kms:dsse. Default: the bucket's encryption configuration.",
         )
         .reloaded_on_sighup()
-        .offer(Offer::OneOf(Encryption::ALGORITHMS)),
+        .offer(Completion::OneOf(Encryption::ALGORITHMS)),
         Flag::value(
             "s3-sse-kms-key-id",
             "KEY",

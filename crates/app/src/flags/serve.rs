@@ -5,7 +5,7 @@ use quorate_api::settings;
 use super::encryption::KEY_FILE;
 use super::s3::S3;
 use super::shared::ENGINES;
-use super::table::{CommandTable, Family, Flag, Offer};
+use super::table::{CommandTable, Completion, Family, Flag};
 
 pub(super) const TABLE: CommandTable = CommandTable {
     name: "serve",
@@ -160,7 +160,7 @@ const ADDRESSES: Family = Family {
             "Who may connect to --unix-socket: the node's own user (`owner`, mode 600), also the \
              file's group (`group`, 660), or every local user (`all`, 666).",
         )
-        .offer(Offer::OneOf(&["owner", "group", "all"]))
+        .offer(Completion::OneOf(&["owner", "group", "all"]))
         .default("owner"),
         Flag::value(
             "advertise",
@@ -229,7 +229,7 @@ const TLS: Family = Family {
              and plaintext connections on the same port. `require` accepts only TLS, even for \
              health checks. Default: `require` if --tls-cert is set, otherwise `off`.",
         )
-        .offer(Offer::OneOf(&["off", "allow", "require"])),
+        .offer(Completion::OneOf(&["off", "allow", "require"])),
         Flag::list(
             "tls-cert",
             "FILE",
@@ -238,14 +238,14 @@ const TLS: Family = Family {
              requested by the client (SNI), or the first certificate if none matches. Modified \
              files are reloaded within 10 seconds, or immediately on SIGHUP.",
         )
-        .offer(Offer::File),
+        .offer(Completion::File),
         Flag::list(
             "tls-key",
             "FILE",
             "The unencrypted private key for --tls-cert. With several certificates, list the keys \
              in the same order.",
         )
-        .offer(Offer::File),
+        .offer(Completion::File),
         Flag::file(
             "tls-client-ca",
             "Require clients to present a certificate signed by a CA in this file.",
@@ -256,7 +256,7 @@ const TLS: Family = Family {
             "Whether client certificates are required or optional. Applies only with \
              --tls-client-ca. `optional` also accepts clients that present no certificate.",
         )
-        .offer(Offer::OneOf(&["required", "optional"]))
+        .offer(Completion::OneOf(&["required", "optional"]))
         .default("required"),
         Flag::file(
             "tls-client-crl",
@@ -269,7 +269,7 @@ const TLS: Family = Family {
              client then needs no password. `cn` uses the common name, and `dns` or `uri` uses a \
              subject alternative name of that type. Requires --tls-client-ca.",
         )
-        .offer(Offer::OneOf(&["cn", "dns", "uri"])),
+        .offer(Completion::OneOf(&["cn", "dns", "uri"])),
         Flag::file(
             "peer-cert",
             "The PEM certificate that this node presents to other members. It is optional, \
@@ -356,7 +356,7 @@ const DATA: Family = Family {
              have a TTL. volatile-ttl evicts the keys that expire soonest. Use the same value on \
              all members.",
         )
-        .offer(Offer::OneOf(&[
+        .offer(Completion::OneOf(&[
             "noeviction",
             "allkeys-lru",
             "allkeys-lfu",
@@ -474,7 +474,7 @@ const BEHAVIOUR: Family = Family {
              read saves one round trip, and is linearizable as long as the members' clocks run at \
              about the same rate.",
         )
-        .offer(Offer::OneOf(&["linearizable", "lease"]))
+        .offer(Completion::OneOf(&["linearizable", "lease"]))
         .default("linearizable"),
         Flag::value(
             "master-name",
@@ -583,13 +583,13 @@ const LOGGING: Family = Family {
              (a component of Quorate), as in info,quorate_node=debug. If you list only crates, \
              the remaining crates log at info. Logs are written to standard error.",
         )
-        .offer(Offer::Also(&["error", "warn", "info", "debug", "trace"])),
+        .offer(Completion::Also(&["error", "warn", "info", "debug", "trace"])),
         Flag::value(
             "log-format",
             "FORMAT",
             "The log format: text, or json for one JSON object per line.",
         )
-        .offer(Offer::OneOf(&["text", "json"]))
+        .offer(Completion::OneOf(&["text", "json"]))
         .default("text"),
     ],
 };

@@ -1,11 +1,11 @@
 //! Defines the flags that several commands share, such as the connection and output options.
 
-use super::table::{Family, Flag, Offer};
+use super::table::{Completion, Family, Flag};
 
 /// The output format, for every command that shows something.
 pub(super) const OUTPUT: Flag =
     Flag::value("output", "FORMAT", "The output format, either table or json.")
-        .offer(Offer::OneOf(&["table", "json"]))
+        .offer(Completion::OneOf(&["table", "json"]))
         .default("table");
 /// Confirms an irreversible command in advance.
 pub(super) const YES: Flag =
@@ -78,7 +78,7 @@ pub(super) const TLS_CERT: Flag =
 /// The key for [`TLS_CERT`].
 pub(super) const TLS_KEY: Flag = Flag::file("tls-key", "The private key for --tls-cert.");
 /// The engines for the keys.
-pub(super) const ENGINES: Offer = Offer::OneOf(&["memory", "disk"]);
+pub(super) const ENGINES: Completion = Completion::OneOf(&["memory", "disk"]);
 const NODE: Flag =
     Flag::value("node", "NAME", "Limit the command to this member.").on_command_line_only();
 /// The flags of a command that asks every member, or one.

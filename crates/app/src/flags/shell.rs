@@ -1,6 +1,6 @@
 //! Defines the flags and help of `quorate completions` and `quorate man`.
 
-use super::table::{CommandTable, Family, Flag, Offer};
+use super::table::{CommandTable, Completion, Family, Flag};
 
 pub(super) const COMPLETIONS: CommandTable = CommandTable {
     name: "completions",
@@ -10,7 +10,7 @@ pub(super) const COMPLETIONS: CommandTable = CommandTable {
     families: &[Family {
         heading: "Options",
         flags: &[Flag::word("shell", "SHELL", "bash, zsh, fish, elvish or powershell.")
-            .offer(Offer::OneOf(&["bash", "zsh", "fish", "elvish", "powershell"]))],
+            .offer(Completion::OneOf(&["bash", "zsh", "fish", "elvish", "powershell"]))],
     }],
 };
 
@@ -22,6 +22,6 @@ pub(super) const MAN: CommandTable = CommandTable {
     families: &[Family {
         heading: "Options",
         flags: &[Flag::word("dir", "DIR", "The output directory, or - to print the main page.")
-            .offer(Offer::Directory)],
+            .offer(Completion::Directory)],
     }],
 };

@@ -2,7 +2,7 @@
 //! members.
 
 use super::shared::MEMBERS;
-use super::table::{CommandTable, Family, Flag, Offer};
+use super::table::{CommandTable, Completion, Family, Flag};
 
 const LIMIT: Flag = Flag::value(
     "limit",
@@ -63,14 +63,14 @@ pub(super) const SLOWLOG: CommandTable = CommandTable {
                     "WHAT",
                     "Show totals grouped by command, client (name or host) or node.",
                 )
-                .offer(Offer::OneOf(&["command", "client", "node"]))
+                .offer(Completion::OneOf(&["command", "client", "node"]))
                 .on_command_line_only(),
                 Flag::value(
                     "sort",
                     "WHAT",
                     "Sort by executing, waiting or total duration, or by time of occurrence.",
                 )
-                .offer(Offer::OneOf(&["executing", "waiting", "total", "time"]))
+                .offer(Completion::OneOf(&["executing", "waiting", "total", "time"]))
                 .default("executing")
                 .on_command_line_only(),
                 LIMIT,
@@ -96,7 +96,7 @@ pub(super) const CLIENTS: CommandTable = CommandTable {
                      Totals by user include the write cost and waiting time of the last five \
                      seconds, and the buffers, for all protocols.",
                 )
-                .offer(Offer::OneOf(&["command", "client", "user", "node"]))
+                .offer(Completion::OneOf(&["command", "client", "user", "node"]))
                 .on_command_line_only(),
                 LIMIT,
             ],

@@ -18,7 +18,7 @@ pub(crate) enum ValueKind {
 
 /// The values that a shell can complete.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Offer {
+pub(crate) enum Completion {
     /// No completions, because only the user knows the value.
     Nothing,
     /// These words; no others are allowed.
@@ -45,7 +45,7 @@ pub(crate) struct Flag {
     /// The placeholder for the value in the help.
     pub(crate) value: &'static str,
     /// The values that shell completion offers.
-    pub(crate) offer: Offer,
+    pub(crate) offer: Completion,
     /// The default value; empty if there is none, or if it depends on the machine.
     pub(crate) default: &'static str,
     /// True for an optional positional argument without a default.
@@ -69,7 +69,7 @@ impl Flag {
         value: &'static str,
         help: &'static str,
     ) -> Self {
-        let offer = Offer::Nothing;
+        let offer = Completion::Nothing;
         Self {
             name,
             kind,
@@ -136,15 +136,15 @@ impl Flag {
 
     /// A value that is the name of a file.
     pub(super) const fn file(name: &'static str, help: &'static str) -> Self {
-        Self::value(name, "FILE", help).offer(Offer::File)
+        Self::value(name, "FILE", help).offer(Completion::File)
     }
 
     /// A value that is the name of a directory.
     pub(super) const fn dir(name: &'static str, help: &'static str) -> Self {
-        Self::value(name, "DIR", help).offer(Offer::Directory)
+        Self::value(name, "DIR", help).offer(Completion::Directory)
     }
 
-    pub(super) const fn offer(self, offer: Offer) -> Self {
+    pub(super) const fn offer(self, offer: Completion) -> Self {
         Self { offer, ..self }
     }
 

@@ -4,7 +4,7 @@ use super::shared::{
     CONFIG, DRY_RUN, OUTPUT, PASSWORD, REDIS_ADDR, TLS, TLS_CA, TLS_CERT, TLS_KEY, TLS_NAME, USER,
     YES,
 };
-use super::table::{CommandTable, Family, Flag, Offer};
+use super::table::{CommandTable, Completion, Family, Flag};
 
 const CONNECTION: Family = Family {
     heading: "Connection",
@@ -17,7 +17,7 @@ const PRESET: Flag = Flag::value(
     "The user's permissions, either application, reader or admin. An application reads and \
      writes data, a reader only reads data, and an admin has all permissions.",
 )
-.offer(Offer::OneOf(&["application", "reader", "admin"]))
+.offer(Completion::OneOf(&["application", "reader", "admin"]))
 .on_command_line_only();
 const PREFIX: Flag = Flag::repeated(
     "prefix",

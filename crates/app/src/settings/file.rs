@@ -4,7 +4,7 @@ use quorate_client::encoding;
 
 use crate::failure::Failure;
 use crate::flags::foreign;
-use crate::flags::table::{CommandTable, Flag, Offer, ValueKind};
+use crate::flags::table::{CommandTable, Completion, Flag, ValueKind};
 use crate::settings::layers::{Layer, Source};
 use crate::settings::path;
 
@@ -103,8 +103,10 @@ fn unknown(tables: &[&CommandTable], name: &str, key: &str) -> String {
 
 fn wrong_kind(flag: &Flag, name: &str, kind: &str) -> String {
     let words = match flag.offer {
-        Offer::OneOf(words) => format!(": \"{}\"", words.join("\" or \"")),
-        Offer::Nothing | Offer::Also(_) | Offer::File | Offer::Directory => String::new(),
+        Completion::OneOf(words) => format!(": \"{}\"", words.join("\" or \"")),
+        Completion::Nothing | Completion::Also(_) | Completion::File | Completion::Directory => {
+            String::new()
+        }
     };
     let wanted = match flag.kind {
         ValueKind::Switch => "true or false",

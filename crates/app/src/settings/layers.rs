@@ -10,7 +10,7 @@ use std::fmt;
 
 use crate::failure::Failure;
 use crate::flags::FOR_TOOLS;
-use crate::flags::table::{CommandTable, Offer, ValueKind};
+use crate::flags::table::{CommandTable, Completion, ValueKind};
 use crate::settings::path;
 
 /// The source of a value.
@@ -106,7 +106,7 @@ impl Layer {
 
 /// A value and its source.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Given<'a> {
+pub(crate) struct SourcedValue<'a> {
     /// The value.
     pub(crate) text: &'a str,
     /// The source of the value.
@@ -140,19 +140,22 @@ impl Layers {
     }
 
     /// Returns the value of `name` from the highest-precedence source that has one.
-    pub(crate) fn get(&self, name: &str) -> Option<Given<'_>> {
+    pub(crate) fn get(&self, name: &str) -> Option<SourcedValue<'_>> {
         self.layers.iter().find_map(|layer| self.given(layer, name))
     }
 
     /// Returns the values of `names` from the highest-precedence source that has any of them. Use
     /// this for mutually exclusive settings.
-    pub(crate) fn get_together<const N: usize>(&self, names: [&str; N]) -> [Option<Given<'_>>; N] {
+    pub(crate) fn get_together<const N: usize>(
+        &self,
+        names: [&str; N],
+    ) -> [Option<SourcedValue<'_>>; N] {
         let has_any = |layer: &&Layer| names.iter().any(|name| layer.get(name).is_some());
         let winner = self.layers.iter().find(has_any);
         names.map(|name| winner.and_then(|layer| self.given(layer, name)))
     }
 
-    fn given<'a>(&self, layer: &'a Layer, name: &str) -> Option<Given<'a>> {
+    fn given<'a>(&self, layer: &'a Layer, name: &str) -> Option<SourcedValue<'a>> {
         let text = layer.get(name)?;
         let place = match (&layer.source, self.table.flag(name)) {
             (Source::Env, Some(flag)) => self.table.env(flag),
@@ -162,7 +165,7 @@ impl Layers {
             (_, Some(flag)) if flag.kind == ValueKind::Word => flag.value.to_owned(),
             _ => format!("--{name}"),
         };
-        Some(Given { text, source: &layer.source, place })
+        Some(SourcedValue { text, source: &layer.source, place })
     }
 
     /// The value of `name`, parsed; `None` when no source has it.
@@ -224,7 +227,9 @@ impl Layers {
             };
             let value = match flag.kind {
                 ValueKind::Switch => truth(given.text).unwrap_or_default().to_string(),
-                ValueKind::Value if matches!(flag.offer, Offer::File | Offer::Directory) => {
+                ValueKind::Value
+                    if matches!(flag.offer, Completion::File | Completion::Directory) =>
+                {
                     quoted(&path::resolve(given.text).unwrap_or_else(|_| given.text.to_owned()))
                 }
                 ValueKind::Value | ValueKind::Word => quoted(given.text),
@@ -239,7 +244,7 @@ impl Layers {
     }
 }
 
-impl Given<'_> {
+impl SourcedValue<'_> {
     /// The value, parsed.
     ///
     /// # Errors

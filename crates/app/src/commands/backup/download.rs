@@ -46,7 +46,7 @@ fn pause(ahead_bytes: usize, bytes: usize) -> Option<Duration> {
 }
 
 /// The node's response as a reader for the verifier. The writer receives a copy of each chunk.
-struct Fetching<'a> {
+struct ResponseReader<'a> {
     executor: &'a Executor,
     stream: Box<dyn Stream>,
     /// The body bytes that arrived together with the response headers.
@@ -57,7 +57,7 @@ struct Fetching<'a> {
     ahead_bytes: usize,
 }
 
-impl Fetching<'_> {
+impl ResponseReader<'_> {
     fn receive(&mut self, into: &mut [u8]) -> io::Result<usize> {
         let bytes = Read::read(&mut self.first, into)?;
         if bytes > 0 {
@@ -86,7 +86,7 @@ impl Fetching<'_> {
     }
 }
 
-impl Read for Fetching<'_> {
+impl Read for ResponseReader<'_> {
     fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
         let (into, _) = into.split_at_mut(READ_BYTES.min(into.len()));
         let bytes = self.receive(into)?;
@@ -183,7 +183,8 @@ impl Source {
         let path = if self.stale { "/v1/backup?consistency=stale" } else { "/v1/backup" };
         let (stream, first) = executor.run(self.server.download(&*self.net, path))?;
         let first = io::Cursor::new(first);
-        let mut fetching = Fetching { executor, stream, first, pieces, written, ahead_bytes: 0 };
+        let mut fetching =
+            ResponseReader { executor, stream, first, pieces, written, ahead_bytes: 0 };
         backup::check(&mut fetching).map_err(|error| match error {
             BackupError::Io(error) => error.to_string(),
             error => error.to_string(),

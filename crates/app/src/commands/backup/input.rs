@@ -9,7 +9,7 @@ use std::path::Path;
 use quorate_backup::{Destination, File, Keys, Name};
 use quorate_offline::backup::BackupError;
 
-use super::place::{self, Place};
+use super::place::{self, BackupLocation};
 use super::{encryption, state};
 use crate::commands::destination::STANDARD;
 use crate::failure::Failure;
@@ -47,8 +47,8 @@ impl Input {
     /// Selects the backup specified by the positional argument `word`.
     pub(crate) fn of(layers: &Layers, word: &str, newest: Newest) -> Result<Self, Failure> {
         let missing = || Failure::usage(NO_BACKUP);
-        let place = Place::of(layers, word)?.ok_or_else(missing)?;
-        if let Place::Local(path) = &place
+        let place = BackupLocation::of(layers, word)?.ok_or_else(missing)?;
+        if let BackupLocation::Local(path) = &place
             && (path == STANDARD || !Path::new(path).is_dir())
         {
             state::refuse(layers, &["cluster"], NEEDS_LOCATION)?;
@@ -64,11 +64,11 @@ impl Input {
         let destination = place.destination(layers)?;
         let mut backups = place::backups_in(&*destination)?;
         // Order matters: a user who may list a prefix may not have permission to list its parent.
-        if let Place::S3(location) = &place
+        if let BackupLocation::S3(location) = &place
             && backups.is_empty()
         {
             let (parent, name) = place::split(location);
-            let parent = Place::S3(parent).destination(layers)?;
+            let parent = BackupLocation::S3(parent).destination(layers)?;
             if let Some(file) = place::find(&*parent, name)? {
                 state::refuse(layers, &["cluster"], NEEDS_LOCATION)?;
                 return Ok(Self::stored(parent, file));

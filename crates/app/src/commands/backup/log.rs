@@ -13,7 +13,7 @@ use quorate_env::mux::Protocol;
 use quorate_offline::archive::logged;
 use serde_json::json;
 
-use self::writes::{Filter, Shown};
+use self::writes::{Filter, FormattedWrite};
 use super::place::failed;
 use super::{discovery, show_warnings, state, wants_json};
 use crate::failure::Failure;
@@ -107,7 +107,7 @@ struct Log<'a> {
 /// The first writes of an entry that match, and how many more there are.
 struct Line {
     point: Point,
-    writes: Vec<Shown>,
+    writes: Vec<FormattedWrite>,
     more: usize,
 }
 
@@ -180,7 +180,7 @@ impl Log<'_> {
             let shard = self.group.label().map(|shard| ("shard", shard.0.into()));
             return Ok(writeln!(out, "{}", output::with(line, shard))?);
         }
-        let mut words = Vec::from_iter(writes.iter().map(Shown::to_string));
+        let mut words = Vec::from_iter(writes.iter().map(FormattedWrite::to_string));
         words.extend((*more > 0).then(|| format!("and {more} more")));
         Ok(writeln!(out, "{}  {}  {}", self.name(*index), exact_time(*at_ms), words.join("; "))?)
     }

@@ -31,7 +31,7 @@ const TWO_FORMS: &str = "specify a path on this machine, such as /mnt/backups, o
 
 /// A path on this machine, or in a bucket.
 #[derive(Debug)]
-pub(crate) enum Place {
+pub(crate) enum BackupLocation {
     Local(String),
     S3(Location),
 }
@@ -125,7 +125,7 @@ fn check_key(destination: &dyn Destination, cluster: &str) -> Result<(), Failure
     }
 }
 
-impl Place {
+impl BackupLocation {
     /// Parses the setting `name` as a backup location.
     pub(crate) fn of(layers: &Layers, name: &str) -> Result<Option<Self>, Failure> {
         let text = layers.get(name).map_or("", |given| given.text);

@@ -6,7 +6,7 @@ use quorate_api::duration::{self, LONGEST};
 use quorate_backup::{Plan, Retention};
 
 use super::encryption;
-use super::place::{self, Place};
+use super::place::{self, BackupLocation};
 use crate::failure::Failure;
 use crate::flags::SERVE;
 use crate::settings::layers::{Layer, Layers, Source};
@@ -26,7 +26,7 @@ pub(crate) fn of_node(layers: &Layers) -> Result<Option<Plan>, Failure> {
     place::role_source(layers)?;
     place::encryption(layers)?;
     encryption::keys(layers)?;
-    let Some(place) = Place::of(layers, "backup-to")? else {
+    let Some(place) = BackupLocation::of(layers, "backup-to")? else {
         let names = [
             "backup-every",
             "backup-keep",

@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 
 use super::place::{self, failed};
 use super::state::{self, EngineDir, Scratch, State};
-use super::{Made, NewNode, make_node, show};
+use super::{NewNode, RestoreOutput, make_node, show};
 use crate::failure::Failure;
 use crate::output::table;
 use crate::settings::layers::Layers;
@@ -23,7 +23,7 @@ pub(super) fn restore(
     layers: &Layers,
     (target, json): (Target, bool),
     node: NewNode<'_>,
-) -> Result<Made, Failure> {
+) -> Result<RestoreOutput, Failure> {
     let config = node.config;
     let destination = state::destination(layers, "file")?;
     // Use the data volume, which must fit the data anyway. The temporary directory may be in

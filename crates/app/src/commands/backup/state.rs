@@ -20,7 +20,7 @@ use quorate_offline::backup::{Contents, Header, Part, RestoreError, Unpacker};
 use quorate_offline::recover::Step;
 
 use super::input::Input;
-use super::place::{self, Place, failed};
+use super::place::{self, BackupLocation, failed};
 use crate::commands::destination::{STANDARD, within};
 use crate::failure::Failure;
 use crate::output::moment;
@@ -93,8 +93,8 @@ fn time_ms(text: &str) -> Result<u64, String> {
 
 /// The directory or prefix in the argument `name`.
 pub(crate) fn destination(layers: &Layers, name: &str) -> Result<Box<dyn Destination>, Failure> {
-    match Place::of(layers, name)? {
-        Some(Place::Local(path)) if path == STANDARD || Path::new(&path).is_file() => {
+    match BackupLocation::of(layers, name)? {
+        Some(BackupLocation::Local(path)) if path == STANDARD || Path::new(&path).is_file() => {
             Err(Failure::usage(format!(
                 "{path} is a single file; specify the directory that contains the backups and the \
                  log archive"

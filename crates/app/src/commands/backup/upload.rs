@@ -85,7 +85,7 @@ impl Target {
         let (url, file) = (&self.url, File { name: self.name.clone(), bytes: sent.file_bytes });
         let read = || {
             let (object, progress) = (self.bucket.open(&file)?, Progress::new());
-            let object = Box::new(Shown { object, progress, done: 0, total: file.bytes });
+            let object = Box::new(ProgressReader { object, progress, done: 0, total: file.bytes });
             let found = backup::check(&mut self.keys.decrypt(object)?);
             found.map(|found| Checked { file_bytes: file.bytes, ..found })
         };
@@ -124,14 +124,14 @@ impl Target {
 }
 
 /// A reader that displays the progress of an object's download.
-struct Shown {
+struct ProgressReader {
     object: Box<dyn Read>,
     progress: Progress,
     done: u64,
     total: u64,
 }
 
-impl Read for Shown {
+impl Read for ProgressReader {
     fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
         self.progress.show("read back", Unit::Bytes, self.done, Some(self.total));
         self.object.read(into).inspect(|bytes| self.done += *bytes as u64)

@@ -28,7 +28,7 @@ const HISTORY_LINES_MAX: usize = 1000;
 
 /// The outcome of running one input line.
 #[derive(PartialEq, Eq)]
-enum Ran {
+enum LineOutcome {
     Well,
     /// The line failed, and the error has been printed.
     Failed,
@@ -69,8 +69,8 @@ pub(crate) fn run(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
     shell.connection()?;
     if !command.is_empty() {
         return match shell.run_words(&command, out)? {
-            Ran::Failed => Err(Failure::Told),
-            Ran::Well | Ran::Quit => shell.end(),
+            LineOutcome::Failed => Err(Failure::Told),
+            LineOutcome::Well | LineOutcome::Quit => shell.end(),
         };
     }
     if io::stdin().is_terminal() {
@@ -80,9 +80,9 @@ pub(crate) fn run(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
         let line =
             line.map_err(|error| Failure::other(format!("can't read standard input: {error}")))?;
         match shell.run_line(line.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&line), out)? {
-            Ran::Well => {}
-            Ran::Quit => break,
-            Ran::Failed => return Err(Failure::other(format!("stopped at line {number}"))),
+            LineOutcome::Well => {}
+            LineOutcome::Quit => break,
+            LineOutcome::Failed => return Err(Failure::other(format!("stopped at line {number}"))),
         }
     }
     shell.end()
@@ -176,9 +176,9 @@ impl Shell {
                     history = None;
                 }
                 match self.run_line(line.as_bytes(), out) {
-                    Ok(Ran::Quit) => return Ok(()),
-                    Ok(Ran::Well) => {}
-                    Ok(Ran::Failed) => break,
+                    Ok(LineOutcome::Quit) => return Ok(()),
+                    Ok(LineOutcome::Well) => {}
+                    Ok(LineOutcome::Failed) => break,
                     Err(Failure::Other(why)) => {
                         say(&why);
                         break;
@@ -206,25 +206,29 @@ impl Shell {
         Ok(self.nodes.connection()?)
     }
 
-    fn run_line(&mut self, line: &[u8], out: &mut dyn Write) -> Result<Ran, Failure> {
+    fn run_line(&mut self, line: &[u8], out: &mut dyn Write) -> Result<LineOutcome, Failure> {
         if line.trim_ascii_start().starts_with(b"#") {
-            return Ok(Ran::Well);
+            return Ok(LineOutcome::Well);
         }
         let Some(words) = quorate_resp::words_of(line) else {
             writeln!(out, "(error) a quote is not closed, or is closed within a word")?;
-            return Ok(Ran::Failed);
+            return Ok(LineOutcome::Failed);
         };
         self.run_words(&words, out)
     }
 
-    fn run_words(&mut self, words: &[Vec<u8>], out: &mut dyn Write) -> Result<Ran, Failure> {
+    fn run_words(
+        &mut self,
+        words: &[Vec<u8>],
+        out: &mut dyn Write,
+    ) -> Result<LineOutcome, Failure> {
         let texts = Vec::from_iter(words.iter().map(|word| str::from_utf8(word).unwrap_or("")));
         match texts.split_first().map(|(name, rest)| (name.to_ascii_lowercase(), rest)) {
-            None => Ok(Ran::Well),
-            Some((name, _)) if name == "quit" || name == "exit" => Ok(Ran::Quit),
+            None => Ok(LineOutcome::Well),
+            Some((name, _)) if name == "quit" || name == "exit" => Ok(LineOutcome::Quit),
             Some((name, rest)) if name == "help" => {
                 writeln!(out, "{}", prompt::help(rest))?;
-                Ok(Ran::Well)
+                Ok(LineOutcome::Well)
             }
             Some((name, [what, ..])) if name == "client" && what.eq_ignore_ascii_case("reply") => {
                 Err(Failure::other("the shell waits for each reply, so it can't send CLIENT REPLY"))
@@ -242,7 +246,7 @@ impl Shell {
         }
     }
 
-    fn execute(&mut self, words: &[Vec<u8>], out: &mut dyn Write) -> Result<Ran, Failure> {
+    fn execute(&mut self, words: &[Vec<u8>], out: &mut dyn Write) -> Result<LineOutcome, Failure> {
         let id = words.first().and_then(|name| command::lookup(name)).map(|spec| spec.id);
         let listens =
             matches!(id, Some(Id::Subscribe | Id::Psubscribe | Id::Ssubscribe | Id::Monitor));
@@ -284,7 +288,7 @@ impl Shell {
         let replies = if let Value::Array(all) = &reply { all.as_slice() } else { &[] };
         let has_failed = replies.iter().chain([&reply]).any(|it| matches!(it, Value::Error(_)));
         let is_aborted = id == Some(Id::Exec) && reply == Value::Nil;
-        Ok(if has_failed || is_aborted { Ran::Failed } else { Ran::Well })
+        Ok(if has_failed || is_aborted { LineOutcome::Failed } else { LineOutcome::Well })
     }
 
     fn broken(&mut self, why: &impl std::fmt::Display) -> Failure {

@@ -24,7 +24,7 @@ use crate::commands::backup::{show_warnings, spans};
 use crate::commands::destination::{STANDARD, within};
 use crate::failure::Failure;
 use crate::output;
-use crate::settings::layers::{Given, Layers, Source};
+use crate::settings::layers::{Layers, Source, SourcedValue};
 use crate::settings::{path, tool};
 use crate::stop::Stop;
 
@@ -48,7 +48,7 @@ const FOREIGN: [&str; 9] = [
 /// # Errors
 /// SOURCE is missing, and the location in `--config` can't replace it.
 pub(super) fn is_source(layers: &Layers) -> Result<bool, Failure> {
-    let Some(Given { text, source, .. }) = layers.get("source") else {
+    let Some(SourcedValue { text, source, .. }) = layers.get("source") else {
         return Err(Failure::usage(
             "SOURCE is missing: specify a file, a server or a backup, or pass --config with a file \
              that sets backup-to",
@@ -117,13 +117,13 @@ impl Read for Stoppable {
 }
 
 /// The keys of a state, as an RDB file for each Raft group, one after the other.
-struct Written {
+struct RdbStream {
     file: fs::File,
     omitted: Omitted,
     last_write_ms: u64,
 }
 
-impl Written {
+impl RdbStream {
     fn add(&mut self, group: &Replay) -> io::Result<()> {
         let versioned_keys = group.write_rdb(&mut self.file)?;
         self.omitted.add(group, versioned_keys)?;
@@ -136,7 +136,7 @@ impl Written {
 fn write_backup(
     layers: &Layers,
     scratch: Scratch<'_>,
-    written: &mut Written,
+    written: &mut RdbStream,
 ) -> Result<(String, Header), Failure> {
     let input = Input::of(layers, "source", Newest::OfOneCluster)?;
     // The end of the archive is no safe default here, because it includes the mistake to undo.
@@ -157,7 +157,7 @@ fn write_replayed(
     layers: &Layers,
     target: Target,
     scratch: Scratch<'_>,
-    written: &mut Written,
+    written: &mut RdbStream,
 ) -> Result<(String, Header), Failure> {
     let place = state::destination(layers, "source")?;
     let built = state::visit(layers, &*place, target, scratch, &mut |group| written.add(group))?;
@@ -191,12 +191,12 @@ pub(super) fn run(layers: &Layers, as_json: bool, out: &mut dyn Write) -> Result
             "{failure}; use --spool-dir to choose another directory for temporary files"
         ))
     })?;
-    let mut written = Written { file, omitted: Omitted::default(), last_write_ms: 0 };
+    let mut written = RdbStream { file, omitted: Omitted::default(), last_write_ms: 0 };
     let (source, header) = match target {
         Some(target) => write_replayed(layers, target, scratch, &mut written)?,
         None => write_backup(layers, scratch, &mut written)?,
     };
-    let Written { mut file, omitted, last_write_ms } = written;
+    let RdbStream { mut file, omitted, last_write_ms } = written;
     file.rewind().map_err(|error| within(scratch.parent, &error))?;
     let tally = cluster.take(&mut Stoppable(file, super::on_signals()?), &selection, mode)?;
     let notes = notes(omitted, &tally);

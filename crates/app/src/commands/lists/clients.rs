@@ -12,7 +12,7 @@ use quorate_env::real::Executor;
 use quorate_resp::Value;
 use serde_json::json;
 
-use super::{Column, List, Row, Wanted, client, members, plain};
+use super::{Column, List, ListOptions, Row, client, members, plain};
 use crate::failure::Failure;
 use crate::flags::CLIENTS;
 use crate::settings::layers::Layer;
@@ -46,7 +46,7 @@ const USER_COLUMNS: [Column<'_>; 6] = [
 /// The flags are invalid, or no member responds.
 pub(crate) fn run(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
     let layers = tool::layers(CLIENTS, flags, Protocol::Resp)?;
-    let wanted = Wanted::of(&layers, &["command", "client", "user", "node"])?;
+    let wanted = ListOptions::of(&layers, &["command", "client", "user", "node"])?;
     let is_by_user = wanted.by == Some("user");
     let mut commands: Vec<&[&str]> = vec![&["CLIENT", "ID"], &["CLIENT", "LIST"]];
     if is_by_user {

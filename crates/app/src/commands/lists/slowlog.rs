@@ -12,7 +12,7 @@ use quorate_env::real::Executor;
 use quorate_resp::Value;
 use serde_json::json;
 
-use super::{Column, List, Row, Wanted, client, members, plain};
+use super::{Column, List, ListOptions, Row, client, members, plain};
 use crate::failure::Failure;
 use crate::flags::SLOWLOG;
 use crate::settings::layers::Layer;
@@ -38,7 +38,7 @@ const COMMAND_CHARS_MAX: usize = 80;
 /// The flags are invalid, or no member responds.
 pub(crate) fn run(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
     let layers = tool::layers(SLOWLOG, flags, Protocol::Resp)?;
-    let wanted = Wanted::of(&layers, &["command", "client", "node"])?;
+    let wanted = ListOptions::of(&layers, &["command", "client", "node"])?;
     let order = layers.parse("sort", |text| settings::choice(text, &ORDERS))?;
     let commands: [&[&str]; 1] = [&["SLOWLOG", "GET", "-1", "WITHEXECUTION"]];
     let asking = async { Ok::<_, Failure>(members(&layers).await?.ask(&commands).await) };

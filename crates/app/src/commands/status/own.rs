@@ -11,7 +11,7 @@ pub(crate) const HEADINGS: [&str; 4] = ["ENGINE", "VERSION", "MEMORY", "DISK-FRE
 
 /// The status that a member reports about itself.
 #[derive(Clone, Debug)]
-pub(crate) struct Own {
+pub(crate) struct SelfReport {
     pub(crate) report: Report,
     pub(crate) engine: String,
     /// The free disk space, or `None` if the member does not report it.
@@ -24,7 +24,7 @@ pub(crate) struct Row {
     pub(crate) id: String,
     pub(crate) addr: String,
     /// The member's status, or the reason why the query failed.
-    pub(crate) own: Result<Own, String>,
+    pub(crate) own: Result<SelfReport, String>,
 }
 
 /// Queries all `members`, or only the member named by `only`.
@@ -36,7 +36,7 @@ pub(crate) async fn ask(members: &mut Members, only: Option<&str>) -> Result<Vec
     let own = |Answer { report, replies }| {
         let info = Info(replies.first().and_then(text).unwrap_or_default());
         let engine = info.get("engine").unwrap_or("-").to_owned();
-        Own { report, engine, disk_free_bytes: info.number("disk_free_bytes") }
+        SelfReport { report, engine, disk_free_bytes: info.number("disk_free_bytes") }
     };
     let row = |Asked { id, addr, answer }| Row { id, addr, own: answer.map(own) };
     Ok(members.ask(&[&["INFO", "memory", "metrics"]]).await.into_iter().map(row).collect())

@@ -5,7 +5,7 @@ use quorate_http::settings::{Change, Setting};
 
 use super::{Keeper, differs, shown};
 use crate::flags::SERVE;
-use crate::flags::table::{Flag, Offer};
+use crate::flags::table::{Completion, Flag};
 use crate::settings::layers::{Layers, Source};
 use crate::settings::live;
 
@@ -123,7 +123,7 @@ impl Keeper {
     fn of_flag(&self, flag: &Flag, now: &Layers, next: &Layers) -> Setting {
         let (name, change) = (flag.name, flag.change);
         let in_force = if change == Change::Restart { &self.started } else { now };
-        let is_place = matches!(flag.offer, Offer::File | Offer::Directory);
+        let is_place = matches!(flag.offer, Completion::File | Completion::Directory);
         Setting {
             name: name.to_owned(),
             value: shown(in_force, name),

@@ -43,14 +43,14 @@ fn is_called(spec: &Spec, name: &str) -> bool {
 }
 
 /// One write. A transaction of versioned keys has one for each put and deletion.
-pub(super) struct Written<'a> {
+pub(super) struct WriteRecord<'a> {
     logged: LoggedWrite<'a>,
     spec: &'static Spec,
     /// The versioned keys that the write affects.
     range: Option<&'a KeyRange>,
 }
 
-impl Written<'_> {
+impl WriteRecord<'_> {
     /// Returns the command name that the client sent. A large result is logged in several steps,
     /// and the last step records that name.
     fn sent_as(&self) -> &[u8] {
@@ -109,7 +109,7 @@ impl Written<'_> {
         }
     }
 
-    pub(super) fn shown(&self) -> Shown {
+    pub(super) fn shown(&self) -> FormattedWrite {
         let cut = |word: &[u8]| match word.split_at_checked(WORD_BYTES_MAX) {
             Some((start, [_, ..])) => shown::plain(start) + "...",
             _ => shown::plain(word),
@@ -125,13 +125,13 @@ impl Written<'_> {
             }
         };
         let db = (self.spec.family != Family::Versioned).then_some(self.logged.db);
-        Shown { db, command: cut(&self.sent_as().to_ascii_uppercase()), words, within }
+        FormattedWrite { db, command: cut(&self.sent_as().to_ascii_uppercase()), words, within }
     }
 }
 
 /// A write formatted for text and JSON output. It contains no terminal control characters.
 #[derive(Debug, Serialize)]
-pub(super) struct Shown {
+pub(super) struct FormattedWrite {
     /// `None` for versioned keys.
     db: Option<u8>,
     command: String,
@@ -139,7 +139,7 @@ pub(super) struct Shown {
     within: Option<&'static str>,
 }
 
-impl fmt::Display for Shown {
+impl fmt::Display for FormattedWrite {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.db.map_or(Ok(()), |db| write!(f, "db {db}  "))?;
         f.write_str(&self.command)?;
@@ -178,7 +178,11 @@ impl Filter {
     }
 
     /// Calls `take` for each write in `logged` that matches the filter.
-    pub(super) fn each_match(&self, logged: LoggedWrite<'_>, take: &mut dyn FnMut(&Written<'_>)) {
+    pub(super) fn each_match(
+        &self,
+        logged: LoggedWrite<'_>,
+        take: &mut dyn FnMut(&WriteRecord<'_>),
+    ) {
         if logged.is_continuation() {
             return;
         }
@@ -193,7 +197,7 @@ impl Filter {
                     | Id::SharedCopy
             );
         let mut offer = |id, range: Option<&KeyRange>| {
-            let write = Written { logged, spec: command::spec(id), range };
+            let write = WriteRecord { logged, spec: command::spec(id), range };
             let is_named = self.commands.iter().any(|name| write.is_called(name));
             if (is_named || (self.commands.is_empty() && !is_noise))
                 && self.pattern.as_ref().is_none_or(|pattern| write.touches(pattern))
