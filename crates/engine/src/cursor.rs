@@ -6,7 +6,7 @@ use std::ops::ControlFlow;
 use bytes::Bytes;
 
 use crate::engine::{EngineError, Reader};
-use crate::way::Way;
+use crate::way::Direction;
 
 /// The number of records in a cursor's first read from its layer. It is small, because most scans
 /// are short.
@@ -16,7 +16,7 @@ const TAKE_MAX: usize = 512;
 /// An iterator over an in-memory layer, which reads records in chunks.
 pub(crate) struct Cursor<'a> {
     layer: &'a dyn Reader,
-    way: Way,
+    way: Direction,
     from: Vec<u8>,
     to: Vec<u8>,
     pub(crate) ahead: VecDeque<(Vec<u8>, Bytes)>,
@@ -25,7 +25,7 @@ pub(crate) struct Cursor<'a> {
 }
 
 impl<'a> Cursor<'a> {
-    pub(crate) fn new(layer: &'a dyn Reader, way: Way, (from, to): (&[u8], &[u8])) -> Self {
+    pub(crate) fn new(layer: &'a dyn Reader, way: Direction, (from, to): (&[u8], &[u8])) -> Self {
         let (from, to) = (from.to_vec(), to.to_vec());
         Self { layer, way, from, to, ahead: VecDeque::new(), take: FIRST_TAKE, ended: false }
     }
@@ -45,7 +45,7 @@ impl<'a> Cursor<'a> {
         if let Some((last, _)) = self.ahead.back() {
             // A backward visit must end at the empty key: as an upper bound it means "no bound", so
             // the visit would start over.
-            self.ended |= self.way == Way::Back && last.is_empty();
+            self.ended |= self.way == Direction::Back && last.is_empty();
             self.way.pass(last, &mut self.from, &mut self.to);
         }
         Ok(())

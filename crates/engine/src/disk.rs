@@ -56,8 +56,8 @@ use std::sync::{Arc, mpsc};
 
 use bytes::{Bytes, BytesMut};
 
-use self::base::{Base, Figures};
-use self::below::Below;
+use self::base::{Base, TreeStats};
+use self::below::DiskScan;
 use self::cache::RecordCache;
 pub use self::factory::{DiskFactory, DiskOptions};
 use self::held::HeldRecords;
@@ -65,7 +65,7 @@ use self::marks::Marks;
 use self::ranges::RangeCache;
 use self::read_only::DiskCopy;
 use self::resident::Resident;
-use self::upkeep::{Busy, Clock, DiskSpace, Report, Wanted, changes_in};
+use self::upkeep::{Clock, DiskSpace, DueWork, Report, RunningWork, changes_in};
 use self::view::DiskView;
 use self::wire::Meta;
 use crate::background::{Background, Grouping};
@@ -73,7 +73,7 @@ use crate::engine::{Engine, EngineError, EngineStats, Found, Reader, Replaced, V
 use crate::memory::{MemoryEngine, Reclaim, is_gone};
 use crate::patch::Patch;
 use crate::read_only::ReadOnlyCopy;
-use crate::way::Way;
+use crate::way::Direction;
 use crate::work::{Fetch, Fetched, Prefetch, Work};
 
 /// Writers must wait once the unflushed data reaches this multiple of the flush size.
@@ -117,15 +117,15 @@ pub struct DiskEngine {
     /// The applied index that the flush in progress will make durable.
     flushing_applied: u64,
     in_batch: bool,
-    busy: Busy,
-    wanted: Wanted,
+    busy: RunningWork,
+    wanted: DueWork,
     space: DiskSpace,
     clock: Clock,
     /// Increases whenever the on-disk tree or the engine's state changes, which may make previously
     /// fetched records stale.
     epoch: u64,
     flushes: u64,
-    figures: Figures,
+    figures: TreeStats,
     outcomes: (mpsc::Sender<Report>, mpsc::Receiver<Report>),
     note: Vec<u8>,
     failed: Option<EngineError>,
@@ -173,8 +173,8 @@ impl DiskEngine {
             durable: meta.applied,
             flushing_applied: 0,
             in_batch: false,
-            busy: Busy::default(),
-            wanted: Wanted { compaction: true, ..Wanted::default() },
+            busy: RunningWork::default(),
+            wanted: DueWork { compaction: true, ..DueWork::default() },
             space: DiskSpace::default(),
             clock: Clock::default(),
             // Each engine starts at a number that no other engine reaches.
@@ -210,9 +210,9 @@ impl DiskEngine {
         self.base.home().retire();
         self.base = Arc::new(base);
         // Results of work for the old base no longer matter.
-        (self.busy, self.outcomes) = (Busy::default(), mpsc::channel());
+        (self.busy, self.outcomes) = (RunningWork::default(), mpsc::channel());
         self.resident.ranges.end_load(Vec::new());
-        (self.wanted, self.space) = (Wanted::default(), DiskSpace::default());
+        (self.wanted, self.space) = (DueWork::default(), DiskSpace::default());
         self.resident.base_is_empty.set(true);
         self.figures = self.base.figures();
         self.note.clear();
@@ -259,7 +259,7 @@ impl DiskEngine {
 
     fn visit_either(
         &self,
-        way: Way,
+        way: Direction,
         range: (&[u8], &[u8]),
         visitor: Visitor<'_>,
     ) -> Result<(), EngineError> {
@@ -273,7 +273,7 @@ impl DiskEngine {
         let known = self.resident.gaps.borrow().known();
         let visited = known.visit_around(way, range, |from, to, trail| {
             let held = self.resident.held.range(way, from, to);
-            let mut below = Below::new(&pin, held, way, (from, to));
+            let mut below = DiskScan::new(&pin, held, way, (from, to));
             let visited = merge::visit(&layers, Some(&mut below), (from, to), trail, visitor);
             has_read |= below.has_read();
             visited
@@ -342,11 +342,11 @@ impl Reader for DiskEngine {
     }
 
     fn visit(&self, from: &[u8], to: &[u8], visitor: Visitor<'_>) -> Result<(), EngineError> {
-        self.visit_either(Way::Up, (from, to), visitor)
+        self.visit_either(Direction::Up, (from, to), visitor)
     }
 
     fn visit_back(&self, from: &[u8], to: &[u8], visitor: Visitor<'_>) -> Result<(), EngineError> {
-        self.visit_either(Way::Back, (from, to), visitor)
+        self.visit_either(Direction::Back, (from, to), visitor)
     }
 }
 
@@ -510,7 +510,7 @@ impl Engine for DiskEngine {
     }
 
     fn stats(&self) -> EngineStats {
-        let Figures { bytes: disk_bytes, long_value_bytes, records: disk_records, runs } =
+        let TreeStats { bytes: disk_bytes, long_value_bytes, records: disk_records, runs } =
             self.figures;
         let recent: Vec<_> = self.resident.layers().map(MemoryEngine::stats).collect();
         let layers: u64 = recent.iter().map(|layer| layer.memory_bytes).sum();

@@ -16,7 +16,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use crate::engine::EngineError;
-use crate::way::{Way, above};
+use crate::way::{Direction, above};
 
 /// The minimum number of tombstones in a remembered gap. Skipping fewer costs less than starting a
 /// new search after the gap.
@@ -53,7 +53,7 @@ pub(crate) struct FoundGaps {
 pub(crate) struct Gaps {
     /// The gaps in key order. No two gaps are adjacent.
     known: Arc<Vec<Gap>>,
-    noted: Noted,
+    noted: RecentPuts,
     /// The number of tombstones that all scans have skipped. Every view that may still report a gap
     /// holds a clone, so the reference count shows whether puts must be tracked.
     passed: Arc<AtomicU64>,
@@ -61,13 +61,13 @@ pub(crate) struct Gaps {
 
 /// The keys that were put while views that may still report gaps are alive.
 #[derive(Debug, Default)]
-struct Noted {
+struct RecentPuts {
     /// How many bytes were noted before those in `keys`.
     start: u64,
     keys: Vec<u8>,
 }
 
-impl Noted {
+impl RecentPuts {
     fn end(&self) -> u64 {
         self.start + self.keys.len() as u64
     }
@@ -106,8 +106,8 @@ impl Gaps {
     }
 
     /// The known gaps, for a visit of the present state.
-    pub(crate) fn known(&self) -> Known {
-        Known {
+    pub(crate) fn known(&self) -> KnownGaps {
+        KnownGaps {
             gaps: Arc::clone(&self.known),
             since: self.noted.end(),
             passed: Arc::clone(&self.passed),
@@ -205,22 +205,22 @@ fn cut(known: &mut Vec<Gap>, at: usize, key: &[u8]) {
 
 /// The gaps of one state, for visits of it.
 #[derive(Clone, Debug)]
-pub(crate) struct Known {
+pub(crate) struct KnownGaps {
     gaps: Arc<Vec<Gap>>,
     since: u64,
     passed: Arc<AtomicU64>,
 }
 
-impl Known {
+impl KnownGaps {
     /// Calls `part` for each stretch from `from` to `to` (empty: to the end) that is not a known
     /// gap, and returns the gaps that it found.
     pub(crate) fn visit_around(
         &self,
-        way: Way,
+        way: Direction,
         (from, to): (&[u8], &[u8]),
-        mut part: impl FnMut(&[u8], &[u8], &mut Trail) -> Result<ControlFlow<()>, EngineError>,
+        mut part: impl FnMut(&[u8], &[u8], &mut GapFinder) -> Result<ControlFlow<()>, EngineError>,
     ) -> Result<Vec<Gap>, EngineError> {
-        let mut trail = Trail::new(way, if way == Way::Up { from } else { to });
+        let mut trail = GapFinder::new(way, if way == Direction::Up { from } else { to });
         let mut ended = ControlFlow::Continue(());
         let first = self.gaps.partition_point(|gap| gap.to.as_slice() <= from);
         let is_before_end = |key: &[u8]| to.is_empty() || key < to;
@@ -228,7 +228,7 @@ impl Known {
         let gaps = self.gaps.get(first..end).unwrap_or_default();
         for nth in 0..=gaps.len() {
             // The stretch between two gaps, before the first or after the last.
-            let at = if way == Way::Up { nth } else { gaps.len() - nth };
+            let at = if way == Direction::Up { nth } else { gaps.len() - nth };
             let start = at.checked_sub(1).and_then(|at| gaps.get(at)).map_or(from, |gap| &gap.to);
             let (stop, is_empty) = match gaps.get(at) {
                 Some(gap) => (gap.from.as_slice(), start >= gap.from.as_slice()),
@@ -256,8 +256,8 @@ impl Known {
 
 /// Counts the tombstones that a scan skips, and finds the gaps between records.
 #[derive(Debug, Default)]
-pub(crate) struct Trail {
-    way: Way,
+pub(crate) struct GapFinder {
+    way: Direction,
     /// The start of the current gap: just after the last record in a forward scan, or at the last
     /// record in a backward scan. A backward scan without an upper bound starts with it empty,
     /// because a gap needs an end.
@@ -269,13 +269,13 @@ pub(crate) struct Trail {
     found: Vec<Gap>,
 }
 
-impl Trail {
-    fn new(way: Way, edge: &[u8]) -> Self {
+impl GapFinder {
+    fn new(way: Direction, edge: &[u8]) -> Self {
         Self { way, edge: edge.to_vec(), ..Self::default() }
     }
 
     /// The direction of the visit.
-    pub(crate) fn way(&self) -> Way {
+    pub(crate) fn way(&self) -> Direction {
         self.way
     }
 
@@ -286,24 +286,24 @@ impl Trail {
 
     /// The visit has reached the record at `key`.
     pub(crate) fn meet(&mut self, key: &[u8]) {
-        self.leave(|way| if way == Way::Up { key.to_vec() } else { above(key) });
+        self.leave(|way| if way == Direction::Up { key.to_vec() } else { above(key) });
         self.way.set_bound(key, &mut self.edge);
     }
 
     /// The visit has ended: there are no more records in the range.
     fn end(&mut self, (from, to): (&[u8], &[u8])) {
-        self.leave(|way| if way == Way::Up { to.to_vec() } else { from.to_vec() });
+        self.leave(|way| if way == Direction::Up { to.to_vec() } else { from.to_vec() });
     }
 
     /// Ends the current gap at `bound`.
-    fn leave(&mut self, bound: impl FnOnce(Way) -> Vec<u8>) {
+    fn leave(&mut self, bound: impl FnOnce(Direction) -> Vec<u8>) {
         let passed = std::mem::take(&mut self.passed);
         self.all += passed;
         if passed < PASSED_MIN {
             return;
         }
         let (edge, bound) = (std::mem::take(&mut self.edge), bound(self.way));
-        let (from, to) = if self.way == Way::Up { (edge, bound) } else { (bound, edge) };
+        let (from, to) = if self.way == Direction::Up { (edge, bound) } else { (bound, edge) };
         if from < to {
             add(&mut self.found, Gap { from, to, passed });
         }
@@ -324,7 +324,7 @@ mod tests {
         gaps
     }
 
-    fn parts(gaps: &Gaps, way: Way, from: &str, to: &str) -> Vec<String> {
+    fn parts(gaps: &Gaps, way: Direction, from: &str, to: &str) -> Vec<String> {
         let mut parts = Vec::new();
         let visited =
             gaps.known().visit_around(way, (from.as_bytes(), to.as_bytes()), |from, to, _| {
@@ -350,8 +350,8 @@ mod tests {
             ("a", "c", &["a..c"]),
         ];
         for (from, to, expected) in cases {
-            assert_eq!(parts(&gaps, Way::Up, from, to), expected, "{from}..{to}");
-            let mut back = parts(&gaps, Way::Back, from, to);
+            assert_eq!(parts(&gaps, Direction::Up, from, to), expected, "{from}..{to}");
+            let mut back = parts(&gaps, Direction::Back, from, to);
             back.reverse();
             assert_eq!(back, expected, "{from}..{to}, backwards");
         }

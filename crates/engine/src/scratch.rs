@@ -12,10 +12,10 @@ use crate::cursor::Cursor;
 use crate::engine::{
     ChangeVisitor, Deferral, Engine, EngineError, EngineStats, Found, Reader, View, Visitor,
 };
-use crate::gaps::{Gaps, Trail};
+use crate::gaps::{GapFinder, Gaps};
 use crate::memory::{MemoryEngine, is_gone};
 use crate::patch::{Patch, Patched};
-use crate::way::Way;
+use crate::way::Direction;
 use crate::work::Fetched;
 
 /// The writes of one trial execution, layered over a view.
@@ -123,7 +123,7 @@ impl Scratch {
 
     fn visit_either(
         &self,
-        way: Way,
+        way: Direction,
         (from, to): (&[u8], &[u8]),
         visitor: Visitor<'_>,
     ) -> Result<(), EngineError> {
@@ -146,7 +146,7 @@ impl Scratch {
     fn visit_both(
         &self,
         range: (&[u8], &[u8]),
-        trail: &mut Trail,
+        trail: &mut GapFinder,
         visitor: Visitor<'_>,
     ) -> Result<ControlFlow<()>, EngineError> {
         let way = trail.way();
@@ -210,11 +210,11 @@ impl Reader for Scratch {
     }
 
     fn visit(&self, from: &[u8], to: &[u8], visitor: Visitor<'_>) -> Result<(), EngineError> {
-        self.visit_either(Way::Up, (from, to), visitor)
+        self.visit_either(Direction::Up, (from, to), visitor)
     }
 
     fn visit_back(&self, from: &[u8], to: &[u8], visitor: Visitor<'_>) -> Result<(), EngineError> {
-        self.visit_either(Way::Back, (from, to), visitor)
+        self.visit_either(Direction::Back, (from, to), visitor)
     }
 }
 
@@ -294,7 +294,7 @@ impl Engine for Scratch {
     }
 
     fn visit_changes(&self, visitor: ChangeVisitor<'_>) -> Result<bool, EngineError> {
-        let mut cursor = Cursor::new(&self.written, Way::Up, (b"", b""));
+        let mut cursor = Cursor::new(&self.written, Direction::Up, (b"", b""));
         loop {
             cursor.fill()?;
             let Some((key, value)) = cursor.ahead.pop_front() else { return Ok(true) };
@@ -401,7 +401,7 @@ mod tests {
         trial.delete(b"f").unwrap();
         trial.put(b"g", Bytes::from_static(b"new")).unwrap();
         trial.write(8).unwrap();
-        let visit = |way: Way, from: &[u8], to: &[u8], max: usize| {
+        let visit = |way: Direction, from: &[u8], to: &[u8], max: usize| {
             let mut seen = String::new();
             let visited = way.visit(&trial, (from, to), &mut |key, value| {
                 seen += &format!("{}{} ", char::from(key[0]), char::from(value[0]));
@@ -414,13 +414,13 @@ mod tests {
             visited.unwrap();
             seen
         };
-        assert_eq!(visit(Way::Up, b"", b"", 9), "an bo dn gn ");
-        assert_eq!(visit(Way::Up, b"b", b"g", 9), "bo dn ");
-        assert_eq!(visit(Way::Up, b"", b"", 1), "an ");
-        assert_eq!(visit(Way::Back, b"", b"", 9), "gn dn bo an ");
-        assert_eq!(visit(Way::Back, b"b", b"g", 9), "dn bo ");
-        assert_eq!(visit(Way::Back, b"", b"", 1), "gn ");
-        assert_eq!(visit(Way::Back, b"g", b"b", 9), "");
+        assert_eq!(visit(Direction::Up, b"", b"", 9), "an bo dn gn ");
+        assert_eq!(visit(Direction::Up, b"b", b"g", 9), "bo dn ");
+        assert_eq!(visit(Direction::Up, b"", b"", 1), "an ");
+        assert_eq!(visit(Direction::Back, b"", b"", 9), "gn dn bo an ");
+        assert_eq!(visit(Direction::Back, b"b", b"g", 9), "dn bo ");
+        assert_eq!(visit(Direction::Back, b"", b"", 1), "gn ");
+        assert_eq!(visit(Direction::Back, b"g", b"b", 9), "");
         assert_eq!(trial.get(b"f").unwrap().as_deref(), None);
         drop(trial);
         assert_eq!(engine.get(b"d").unwrap().as_deref(), Some(&b"old"[..]));

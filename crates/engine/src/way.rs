@@ -6,7 +6,7 @@ use crate::engine::{EngineError, Reader, Visitor};
 
 /// The direction of a scan.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) enum Way {
+pub(crate) enum Direction {
     /// Ascending key order, as in [`Reader::visit`].
     #[default]
     Up,
@@ -14,7 +14,7 @@ pub(crate) enum Way {
     Back,
 }
 
-impl Way {
+impl Direction {
     /// Compares two keys in the order of the visit.
     pub(crate) fn compare(self, one: &[u8], other: &[u8]) -> Ordering {
         match self {

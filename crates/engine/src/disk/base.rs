@@ -39,11 +39,11 @@ use lsm_tree::{
 
 use self::guard::guarded;
 use super::errors::damage;
-use super::home::Home;
+use super::home::StateDir;
 use super::internals::unchecked::{self, Checked};
 use super::internals::{self, Tables};
 use super::pin::Pin;
-use super::waste::{Pace, Waste};
+use super::waste::{LoadLevel, Waste};
 use super::wire::{self, META, Meta};
 use crate::engine::{EngineError, Found, View};
 use crate::memory::is_gone;
@@ -109,14 +109,14 @@ pub(super) struct Base {
     /// Free bytes on the volume, as far as known.
     free: AtomicU64,
     /// The tree's size when all tables were last merged to free space, or when that was last tried.
-    spared: Mutex<Option<Figures>>,
+    spared: Mutex<Option<TreeStats>>,
     /// The number of live views.
     pins: AtomicUsize,
     /// The kinds of work that fail with a simulated full disk, for tests.
     #[cfg(test)]
     pub(super) no_space_for: Mutex<Vec<crate::work::WorkKind>>,
     // Declared last: the tree has the files open, so it must be dropped before they are removed.
-    home: Home,
+    home: StateDir,
 }
 
 impl std::fmt::Debug for Base {
@@ -162,7 +162,7 @@ pub(super) fn told(error: lsm_tree::Error) -> EngineError {
 impl Base {
     /// Opens the tree at `home`, or makes an empty one, and returns its meta record.
     pub(super) fn open(
-        home: Home,
+        home: StateDir,
         cache: &Arc<Cache>,
         filter_bytes_max: u64,
         files_max: usize,
@@ -282,7 +282,7 @@ impl Base {
     }
 
     /// The directory of this tree.
-    pub(super) fn home(&self) -> &Home {
+    pub(super) fn home(&self) -> &StateDir {
         &self.home
     }
 
@@ -578,14 +578,14 @@ impl Base {
     }
 
     /// Returns the tree's size. This reads the directory, so it may block.
-    pub(super) fn figures(&self) -> Figures {
+    pub(super) fn figures(&self) -> TreeStats {
         let tree = self.tree();
         tree.as_ref().map(weigh).unwrap_or_default()
     }
 }
 
-fn weigh(tree: &AnyTree) -> Figures {
-    Figures {
+fn weigh(tree: &AnyTree) -> TreeStats {
+    TreeStats {
         // This includes the values that are stored in separate files.
         bytes: tree.disk_space(),
         long_value_bytes: internals::separated_bytes(tree),
@@ -605,7 +605,7 @@ pub(super) struct Changes {
 pub(super) struct Compaction {
     pub(super) table_bytes: u64,
     pub(super) flush_bytes: u64,
-    pub(super) pace: Pace,
+    pub(super) pace: LoadLevel,
     pub(super) is_short: bool,
     /// True to merge all tables and drop their tombstones, because scans have skipped many.
     pub(super) purges: bool,
@@ -624,7 +624,7 @@ pub(super) struct Compacted {
 
 /// The size of a tree.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct Figures {
+pub(super) struct TreeStats {
     /// Bytes of its files.
     pub(super) bytes: u64,
     /// The part of `bytes` that is in the files of separated values.

@@ -5,15 +5,15 @@ use bytes::Bytes;
 
 use super::pin::{Next, Pin, Range};
 use crate::engine::EngineError;
-use crate::way::{Way, above};
+use crate::way::{Direction, above};
 use crate::work::{FetchedRange, Records};
 
 type Record = (Vec<u8>, Bytes);
 
 /// An iterator over the on-disk tree's records, in scan order.
-pub(super) struct Below<'a> {
+pub(super) struct DiskScan<'a> {
     pin: &'a Pin,
-    way: Way,
+    way: Direction,
     from: Vec<u8>,
     to: Vec<u8>,
     /// The prefetched records, and the range of indexes that have not been returned yet.
@@ -28,7 +28,7 @@ pub(super) struct Below<'a> {
     seen: Option<VisitedRecords>,
 }
 
-/// The records that [`Below::next`] has returned.
+/// The records that [`DiskScan::next`] has returned.
 #[derive(Default)]
 struct VisitedRecords {
     records: Records,
@@ -40,17 +40,17 @@ struct VisitedRecords {
 
 impl VisitedRecords {
     /// Records that all keys up to and including `key` have been scanned.
-    fn pass(&mut self, way: Way, key: &[u8]) {
+    fn pass(&mut self, way: Direction, key: &[u8]) {
         way.set_bound(key, self.until.get_or_insert_default());
     }
 }
 
-impl<'a> Below<'a> {
+impl<'a> DiskScan<'a> {
     /// Visits all records from `from` to `to`. `held` may contain the first of them.
     pub(super) fn new(
         pin: &'a Pin,
         held: Option<&'a FetchedRange>,
-        way: Way,
+        way: Direction,
         (from, to): (&[u8], &[u8]),
     ) -> Self {
         let is_before_end = |key: &[u8]| to.is_empty() || key < to;
@@ -61,9 +61,9 @@ impl<'a> Below<'a> {
                 let first = records.all.partition_point(|(key, _)| records.key(key) < from);
                 let end = records.all.partition_point(|(key, _)| is_before_end(records.key(key)));
                 let rest = match way {
-                    Way::Up => (!held.to.is_empty() && is_before_end(&held.to))
+                    Direction::Up => (!held.to.is_empty() && is_before_end(&held.to))
                         .then(|| (held.to.clone(), to.to_vec())),
-                    Way::Back => {
+                    Direction::Back => {
                         (held.from.as_slice() > from).then(|| (from.to_vec(), held.from.clone()))
                     }
                 };
@@ -92,12 +92,12 @@ impl<'a> Below<'a> {
             records.all.iter().take_while(|(key, value)| fits(records.key(key), value)).count();
         if let Some((left_out, _)) = records.all.get(count) {
             let left_out = records.key(left_out);
-            until = if self.way == Way::Up { left_out.to_vec() } else { above(left_out) };
+            until = if self.way == Direction::Up { left_out.to_vec() } else { above(left_out) };
         }
         records.truncate(count);
         Some(match self.way {
-            Way::Up => FetchedRange { from: self.from, to: until, records },
-            Way::Back => {
+            Direction::Up => FetchedRange { from: self.from, to: until, records },
+            Direction::Back => {
                 records.all.reverse();
                 FetchedRange { from: until, to: self.to, records }
             }
@@ -130,7 +130,7 @@ impl<'a> Below<'a> {
                 (Next::Passed, Some(limit)) => seen.pass(self.way, limit),
                 (Next::Passed, None) => {}
                 (Next::End, _) => {
-                    let end = if self.way == Way::Up { &self.to } else { &self.from };
+                    let end = if self.way == Direction::Up { &self.to } else { &self.from };
                     seen.until = Some(end.clone());
                 }
             }
@@ -140,7 +140,7 @@ impl<'a> Below<'a> {
 
     fn read(&mut self, limit: Option<&[u8]>) -> Result<Next, EngineError> {
         if let Some((records, left)) = &mut self.held
-            && let Some(at) = if self.way == Way::Up { left.next() } else { left.next_back() }
+            && let Some(at) = if self.way == Direction::Up { left.next() } else { left.next_back() }
             && let Some((key, value)) = records.all.get(at)
         {
             return Ok(Next::Record((records.key(key).to_vec(), value.clone())));

@@ -33,9 +33,9 @@ const PROBATION_PERCENT_MAX: u64 = 25;
 
 /// Hashes keys with a seed of this process, so that nobody can choose keys that collide.
 #[derive(Clone)]
-struct Seeded(u64);
+struct SeededHasher(u64);
 
-impl BuildHasher for Seeded {
+impl BuildHasher for SeededHasher {
     type Hasher = KeyHasher;
 
     fn build_hasher(&self) -> KeyHasher {
@@ -67,8 +67,13 @@ impl Weighter<Box<[u8]>, Option<Bytes>> for Weigh {
     }
 }
 
-type Records =
-    Cache<Box<[u8]>, Option<Bytes>, Weigh, Seeded, DefaultLifecycle<Box<[u8]>, Option<Bytes>>>;
+type Records = Cache<
+    Box<[u8]>,
+    Option<Bytes>,
+    Weigh,
+    SeededHasher,
+    DefaultLifecycle<Box<[u8]>, Option<Bytes>>,
+>;
 
 /// A size-limited cache of records, which also caches the absence of keys.
 pub(super) struct RecordCache {
@@ -80,7 +85,7 @@ impl RecordCache {
     /// A cache of `bytes` bytes.
     pub(super) fn new(bytes: u64) -> Self {
         let expected = usize::try_from(bytes / EXPECTED_BYTES).unwrap_or(usize::MAX).max(1);
-        let seed = Seeded(RandomState::new().hash_one(0));
+        let seed = SeededHasher(RandomState::new().hash_one(0));
         let probation_percent = (100 * PROBATION_BYTES / bytes.max(1))
             .clamp(PROBATION_PERCENT_MIN, PROBATION_PERCENT_MAX);
         let options = OptionsBuilder::new()

@@ -11,7 +11,7 @@ use lsm_tree::Cache;
 use super::DiskEngine;
 use super::base::{Base, guard};
 use super::errors::damage;
-use super::home::{self, Census, Home};
+use super::home::{self, Census, StateDir};
 use crate::engine::{Engine, EngineError};
 use crate::factory::{EngineFactory, EngineKind};
 
@@ -167,7 +167,7 @@ pub(super) struct Opener {
 }
 
 impl Opener {
-    pub(super) fn open_at(&self, home: Home) -> Result<DiskEngine, EngineError> {
+    pub(super) fn open_at(&self, home: StateDir) -> Result<DiskEngine, EngineError> {
         let filter_bytes = self.options.part(self.parts).filter_bytes();
         let (base, meta) = Base::open(home, &self.blocks, filter_bytes, self.files_max)?;
         Ok(DiskEngine::new(base, meta, self.options, self.parts))
@@ -177,9 +177,9 @@ impl Opener {
     fn open(&self, dir: &Path) -> Opened {
         home::check_damage(dir)?;
         let census = Census::take(dir)?;
-        let newest = self.newest(&census, &|number| Home::of_whole(dir, number))?;
+        let newest = self.newest(&census, &|number| StateDir::of_whole(dir, number))?;
         for number in census.all.iter().filter(|number| !census.whole.contains(number)) {
-            Home::new(dir, *number).remove()?;
+            StateDir::new(dir, *number).remove()?;
         }
         Ok(newest)
     }
@@ -188,7 +188,7 @@ impl Opener {
     fn newest(
         &self,
         census: &Census,
-        home: &dyn Fn(u64) -> Result<Home, EngineError>,
+        home: &dyn Fn(u64) -> Result<StateDir, EngineError>,
     ) -> Result<Option<DiskEngine>, EngineError> {
         let mut newest: Option<DiskEngine> = None;
         for number in &census.whole {
@@ -242,13 +242,13 @@ impl EngineFactory for DiskFactory {
     fn look(&self, dir: &Path) -> Result<Option<Box<dyn Engine>>, EngineError> {
         home::check_damage(dir)?;
         let census = Census::look(dir)?;
-        let newest = self.opener().newest(&census, &|number| Home::shadow(dir, number))?;
+        let newest = self.opener().newest(&census, &|number| StateDir::shadow(dir, number))?;
         Ok(newest.map(|engine| Box::new(engine) as Box<dyn Engine>))
     }
 
     fn fresh(&self, dir: &Path) -> Result<Box<dyn Engine>, EngineError> {
         let number = Census::take(dir)?.next();
-        Ok(Box::new(self.opener().open_at(Home::new(dir, number))?))
+        Ok(Box::new(self.opener().open_at(StateDir::new(dir, number))?))
     }
 
     fn clear(&self, dir: &Path) -> Result<(), EngineError> {

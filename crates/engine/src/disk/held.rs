@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
-use crate::way::Way;
+use crate::way::Direction;
 use crate::work::{Fetched, FetchedRange};
 
 /// The prefetched records that are pinned for the next batch. Nearly always empty, because the
@@ -43,13 +43,13 @@ impl HeldRecords {
     }
 
     /// Returns the prefetched range that covers the start of a scan from `from` to `to`.
-    pub(super) fn range(&self, way: Way, from: &[u8], to: &[u8]) -> Option<&FetchedRange> {
+    pub(super) fn range(&self, way: Direction, from: &[u8], to: &[u8]) -> Option<&FetchedRange> {
         match way {
-            Way::Up => {
+            Direction::Up => {
                 let begun = self.ranges.partition_point(|range| range.from.as_slice() <= from);
                 self.ranges.get(begun.checked_sub(1)?).filter(|range| range.covers(from))
             }
-            Way::Back => {
+            Direction::Back => {
                 let ended = self.ranges.partition_point(|range| range.end() < (to.is_empty(), to));
                 self.ranges.get(ended).filter(|range| range.covers_up_to(to))
             }

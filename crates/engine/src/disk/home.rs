@@ -38,7 +38,7 @@ const PRIVATE: u32 = 0o700;
 /// The directory of one state. Dropping it removes the directory if the state is incomplete or
 /// retired.
 #[derive(Debug)]
-pub(super) struct Home {
+pub(super) struct StateDir {
     dir: PathBuf,
     number: u64,
     kept: AtomicBool,
@@ -89,7 +89,7 @@ impl Census {
 }
 
 #[expect(clippy::disallowed_methods, reason = "the engine's own directory, see above")]
-impl Home {
+impl StateDir {
     /// Returns the directory for a new state.
     pub(super) fn new(dir: &Path, number: u64) -> Self {
         let (kept, note) = (AtomicBool::new(false), Mutex::default());
@@ -121,7 +121,7 @@ impl Home {
     /// is lost when it is dropped.
     ///
     /// # Errors
-    /// As [`Home::of_whole`].
+    /// As [`StateDir::of_whole`].
     pub(super) fn shadow(dir: &Path, number: u64) -> Result<Self, EngineError> {
         let original = Self::of_whole(dir, number)?;
         let private = fs::Permissions::from_mode(PRIVATE);
@@ -162,10 +162,10 @@ impl Home {
         self.dir.join(format!("state-{}", self.number))
     }
 
-    /// Adds a hard link to each file of the state, until [`Home::let_go`]. Opening a tree removes
-    /// files that a compaction has consumed or half written. After a load these can be gigabytes,
-    /// and startup would wait while their space is freed. With the link, opening removes only a
-    /// name, which is quick.
+    /// Adds a hard link to each file of the state, until [`StateDir::let_go`]. Opening a tree
+    /// removes files that a compaction has consumed or half written. After a load these can be
+    /// gigabytes, and startup would wait while their space is freed. With the link, opening removes
+    /// only a name, which is quick.
     pub(super) fn keep_until_later(&self) {
         if self.within.is_none() {
             // If linking fails, opening just takes longer.
@@ -195,8 +195,8 @@ impl Home {
         Ok(())
     }
 
-    /// Removes the hard links made by [`Home::keep_until_later`], also those of an earlier start.
-    /// Waits for the device.
+    /// Removes the hard links made by [`StateDir::keep_until_later`], also those of an earlier
+    /// start. Waits for the device.
     pub(super) fn let_go(&self) -> io::Result<()> {
         match fs::remove_dir_all(self.path().join(LEAVING)) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
@@ -218,7 +218,7 @@ impl Home {
         self.note.lock().unwrap_or_else(std::sync::PoisonError::into_inner)
     }
 
-    /// The note that was given to [`Home::seal`].
+    /// The note that was given to [`StateDir::seal`].
     pub(super) fn note(&self) -> Vec<u8> {
         self.lock_note().clone()
     }
@@ -276,7 +276,7 @@ impl Home {
     }
 }
 
-impl Drop for Home {
+impl Drop for StateDir {
     fn drop(&mut self) {
         if !self.kept.load(Ordering::Acquire) {
             // Anything that can't be removed here is removed at the next start.
@@ -303,7 +303,7 @@ pub(super) fn check_damage(dir: &Path) -> Result<(), EngineError> {
 pub(super) fn clear(dir: &Path) -> io::Result<()> {
     let census = Census::take(dir)?;
     for number in census.all.iter().chain(&census.whole) {
-        Home::new(dir, *number).remove()?;
+        StateDir::new(dir, *number).remove()?;
     }
     match fs::remove_file(dir.join(DAMAGED)) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),

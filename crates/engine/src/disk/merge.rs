@@ -5,16 +5,16 @@ use std::ops::ControlFlow;
 
 use bytes::Bytes;
 
-use super::below::Below;
+use super::below::DiskScan;
 use super::is_gone;
 use crate::cursor::Cursor;
 use crate::engine::{EngineError, Found, Reader, Visitor};
-use crate::gaps::Trail;
-use crate::way::Way;
+use crate::gaps::GapFinder;
+use crate::way::Direction;
 
 /// Takes the next record out of `cursors`, which are ordered newest first. Older records of the
 /// same key are dropped.
-fn take_next(cursors: &mut [Cursor<'_>], way: Way) -> Option<(Vec<u8>, Bytes)> {
+fn take_next(cursors: &mut [Cursor<'_>], way: Direction) -> Option<(Vec<u8>, Bytes)> {
     let keys = cursors.iter().enumerate().filter_map(|(at, cursor)| Some((cursor.peek()?, at)));
     // For equal keys this takes the first cursor, which is the newest layer.
     let (_, newest) = keys.min_by(|one, other| way.compare(one.0, other.0))?;
@@ -29,9 +29,9 @@ fn take_next(cursors: &mut [Cursor<'_>], way: Way) -> Option<(Vec<u8>, Bytes)> {
 /// the direction, and counts the skipped tombstones.
 pub(super) fn visit(
     layers: &[&dyn Reader],
-    mut tree: Option<&mut Below<'_>>,
+    mut tree: Option<&mut DiskScan<'_>>,
     range: (&[u8], &[u8]),
-    trail: &mut Trail,
+    trail: &mut GapFinder,
     visitor: Visitor<'_>,
 ) -> Result<ControlFlow<()>, EngineError> {
     let way = trail.way();

@@ -9,7 +9,7 @@ use super::base::{Base, told};
 use super::internals::Tables;
 use super::wire;
 use crate::engine::EngineError;
-use crate::way::Way;
+use crate::way::Direction;
 
 /// A frozen state of a tree.
 #[derive(Debug)]
@@ -42,14 +42,18 @@ impl Pin {
     /// The records with `from <= key < to` in that state, in the direction `way`.
     pub(super) fn range(
         &self,
-        way: Way,
+        way: Direction,
         (from, to): (&[u8], &[u8]),
     ) -> Result<Range<'_>, EngineError> {
         let (low, high) = (wire::tree_from(from), wire::tree_to(to));
         let items = match &self.tables {
             Some(tables) if low < high => self.base.noting(|| {
                 let items = tables.range(low, high, self.needs_value);
-                Ok(if way == Way::Up { Box::new(items) as Items } else { Box::new(items.rev()) })
+                Ok(if way == Direction::Up {
+                    Box::new(items) as Items
+                } else {
+                    Box::new(items.rev())
+                })
             })?,
             _ => Box::new(std::iter::empty()) as Items,
         };
@@ -96,7 +100,7 @@ pub(super) enum Next {
 /// Records of a tree, in the direction of the visit.
 pub(super) struct Range<'a> {
     base: &'a Base,
-    way: Way,
+    way: Direction,
     items: Items,
     from: Vec<u8>,
     to: Vec<u8>,

@@ -19,7 +19,7 @@ use bytes::Bytes;
 use self::key::RangeKey;
 use crate::background::Grouping;
 use crate::engine::{EngineError, Found, Reader, Visitor};
-use crate::way::Way;
+use crate::way::Direction;
 
 /// Memory that a record takes besides its bytes: its slot, and up to two allocations.
 const RECORD_BYTES: u64 = 128;
@@ -74,7 +74,7 @@ impl Range {
     }
 
     /// Visits `from..to`, which is within this range.
-    pub(super) fn visit(&self, way: Way, (from, to): (&[u8], &[u8]), visitor: Visitor<'_>) {
+    pub(super) fn visit(&self, way: Direction, (from, to): (&[u8], &[u8]), visitor: Visitor<'_>) {
         if to <= from {
             return;
         }
@@ -88,7 +88,7 @@ impl Range {
         let mut key = Vec::with_capacity(VISITED_KEY_BYTES);
         key.extend_from_slice(prefix);
         while let Some((suffix, value)) =
-            if way == Way::Up { records.next() } else { records.next_back() }
+            if way == Direction::Up { records.next() } else { records.next_back() }
         {
             key.truncate(prefix.len());
             suffix.append_to(&mut key);

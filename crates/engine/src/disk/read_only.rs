@@ -11,9 +11,9 @@ use super::base::Base;
 use super::view::DiskView;
 use super::{DiskEngine, is_gone, merge};
 use crate::engine::{Deferral, Engine, EngineError, Found, Reader, View, Visitor};
-use crate::gaps::Known;
+use crate::gaps::KnownGaps;
 use crate::read_only::CopyState;
-use crate::way::Way;
+use crate::way::Direction;
 
 pub(super) struct DiskCopy {
     overlays: Overlays,
@@ -28,7 +28,7 @@ struct Overlays {
     layers: Vec<Box<dyn Engine>>,
     /// True when there is nothing below the overlays.
     is_all: bool,
-    gaps: Known,
+    gaps: KnownGaps,
 }
 
 impl DiskCopy {
@@ -49,7 +49,7 @@ impl DiskCopy {
 impl Overlays {
     fn visit_either(
         &self,
-        way: Way,
+        way: Direction,
         range: (&[u8], &[u8]),
         visitor: Visitor<'_>,
     ) -> Result<(), EngineError> {
@@ -76,11 +76,11 @@ impl Reader for Overlays {
     }
 
     fn visit(&self, from: &[u8], to: &[u8], visitor: Visitor<'_>) -> Result<(), EngineError> {
-        self.visit_either(Way::Up, (from, to), visitor)
+        self.visit_either(Direction::Up, (from, to), visitor)
     }
 
     fn visit_back(&self, from: &[u8], to: &[u8], visitor: Visitor<'_>) -> Result<(), EngineError> {
-        self.visit_either(Way::Back, (from, to), visitor)
+        self.visit_either(Direction::Back, (from, to), visitor)
     }
 }
 

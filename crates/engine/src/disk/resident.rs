@@ -11,7 +11,7 @@ use super::{is_gone, merge};
 use crate::engine::{Deferral, EngineError, Found, Reader, Replaced, Visitor};
 use crate::gaps::Gaps;
 use crate::memory::MemoryEngine;
-use crate::way::Way;
+use crate::way::Direction;
 use crate::work::{Fetched, Prefetch};
 
 /// The in-memory layers, which can be read without disk access.
@@ -42,18 +42,18 @@ impl Reader for Resident {
     }
 
     fn visit(&self, from: &[u8], to: &[u8], visitor: Visitor<'_>) -> Result<(), EngineError> {
-        self.visit_either(Way::Up, (from, to), visitor)
+        self.visit_either(Direction::Up, (from, to), visitor)
     }
 
     fn visit_back(&self, from: &[u8], to: &[u8], visitor: Visitor<'_>) -> Result<(), EngineError> {
-        self.visit_either(Way::Back, (from, to), visitor)
+        self.visit_either(Direction::Back, (from, to), visitor)
     }
 }
 
 impl Resident {
     fn visit_either(
         &self,
-        way: Way,
+        way: Direction,
         range: (&[u8], &[u8]),
         visitor: Visitor<'_>,
     ) -> Result<(), EngineError> {

@@ -143,7 +143,7 @@ fn keys_longer_than_the_tree_takes_keep_their_order() {
     assert!(keys.iter().filter(|key| wire::is_long(key)).count() > 40);
     for from in keys.iter().step_by(7) {
         for to in keys.iter().step_by(5) {
-            for way in [Way::Up, Way::Back] {
+            for way in [Direction::Up, Direction::Back] {
                 way.visit(&both, (from, to), &mut |_, _| ControlFlow::Continue(())).unwrap();
                 way.visit(&both.view(), (from, to), &mut |_, _| ControlFlow::Continue(())).unwrap();
             }

@@ -4,13 +4,13 @@
 use std::sync::Arc;
 
 use super::DiskEngine;
-use super::base::{Changes, Compacted, Compaction, Figures};
+use super::base::{Changes, Compacted, Compaction, TreeStats};
 use super::cache::RecordCache;
 use super::errors::is_full;
 use super::marks::Marks;
 use super::ranges::Loaded;
 use super::throttle::{RUNS_THROTTLED, Throttle};
-use super::waste::Pace;
+use super::waste::LoadLevel;
 use super::wire::Meta;
 use crate::engine::{Engine, EngineError};
 use crate::memory::{MemoryEngine, Reclaim};
@@ -26,18 +26,18 @@ pub(super) enum Outcome {
 }
 
 /// The result, and the size of the tree after work that may have changed it.
-pub(super) type Report = (Outcome, Option<Figures>);
+pub(super) type Report = (Outcome, Option<TreeStats>);
 
 /// The work in progress on other threads.
 #[derive(Debug, Default)]
-pub(super) struct Busy {
+pub(super) struct RunningWork {
     pub(super) flush: bool,
     pub(super) compact: bool,
 }
 
 /// Work that is due.
 #[derive(Debug, Default)]
-pub(super) struct Wanted {
+pub(super) struct DueWork {
     pub(super) flush: bool,
     pub(super) compaction: bool,
     pub(super) reopening: Reopening,
@@ -127,7 +127,7 @@ impl DiskEngine {
         let step = Compaction {
             table_bytes: self.options.table_bytes(),
             flush_bytes: self.options.flush_bytes,
-            pace: if is_short || is_quiet { Pace::Rest } else { Pace::Busy },
+            pace: if is_short || is_quiet { LoadLevel::Rest } else { LoadLevel::Busy },
             is_short,
             purges: self.wanted.purge_from.take_if(|index| *index <= self.durable).is_some(),
             recent: self.take_what_may_give_back(),

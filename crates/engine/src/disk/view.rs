@@ -5,12 +5,12 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::below::Below;
+use super::below::DiskScan;
 use super::pin::Pin;
 use super::{is_gone, merge};
 use crate::engine::{EngineError, Found, Reader, Step, View, Visitor, count_visited};
-use crate::gaps::{self, Gap, Known};
-use crate::way::Way;
+use crate::gaps::{self, Gap, KnownGaps};
+use crate::way::Direction;
 use crate::work::{Fetched, FetchedRange};
 
 /// The maximum number of records, and of their bytes, remembered for [`View::take_fetched`].
@@ -29,7 +29,7 @@ pub(super) struct DiskView {
     ranges: Option<RefCell<(Vec<FetchedRange>, usize)>>,
     /// The gaps (ranges without records) that were known when the view was taken or that the view
     /// has found.
-    known: Known,
+    known: KnownGaps,
     found: RefCell<Vec<Gap>>,
     _counted: Arc<()>,
 }
@@ -42,7 +42,7 @@ impl DiskView {
         layers: Vec<Box<dyn View>>,
         pin: Pin,
         (applied, epoch): (u64, u64),
-        known: Known,
+        known: KnownGaps,
         counted: Arc<()>,
     ) -> Self {
         Self {
@@ -65,7 +65,7 @@ impl DiskView {
     }
 
     /// Remembers the records that a visit has read from the tree, up to the limits.
-    fn remember_range(&self, below: Below<'_>) {
+    fn remember_range(&self, below: DiskScan<'_>) {
         let Some(ranges) = &self.ranges else { return };
         let (ranges, bytes) = &mut *ranges.borrow_mut();
         let (mut count, mut added) = (0, 0);
@@ -82,13 +82,13 @@ impl DiskView {
     fn visit_either(
         &self,
         pin: &Pin,
-        way: Way,
+        way: Direction,
         range: (&[u8], &[u8]),
         visitor: Visitor<'_>,
     ) -> Result<(), EngineError> {
         let layers: Vec<_> = self.layers.iter().map(|layer| &**layer as &dyn Reader).collect();
         let found = self.known.visit_around(way, range, |from, to, trail| {
-            let mut below = Below::new(pin, None, way, (from, to));
+            let mut below = DiskScan::new(pin, None, way, (from, to));
             if self.ranges.is_some() {
                 below.remember(FETCHED_BYTES_MAX);
             }
@@ -125,18 +125,18 @@ impl Reader for DiskView {
     }
 
     fn visit(&self, from: &[u8], to: &[u8], visitor: Visitor<'_>) -> Result<(), EngineError> {
-        self.visit_either(&self.pin, Way::Up, (from, to), visitor)
+        self.visit_either(&self.pin, Direction::Up, (from, to), visitor)
     }
 
     fn visit_back(&self, from: &[u8], to: &[u8], visitor: Visitor<'_>) -> Result<(), EngineError> {
-        self.visit_either(&self.pin, Way::Back, (from, to), visitor)
+        self.visit_either(&self.pin, Direction::Back, (from, to), visitor)
     }
 
     fn count(&self, from: &[u8], to: &[u8], step: Step<'_>) -> Result<u64, EngineError> {
         // Counting needs no values, unless the ranges are remembered: a later read of them needs
         // their values.
         let pin = if self.ranges.is_some() { self.pin.clone() } else { self.pin.without_values() };
-        count_visited(step, |visitor| self.visit_either(&pin, Way::Up, (from, to), visitor))
+        count_visited(step, |visitor| self.visit_either(&pin, Direction::Up, (from, to), visitor))
     }
 }
 

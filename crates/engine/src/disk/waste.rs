@@ -16,7 +16,7 @@ use super::internals;
 
 /// How busy the engine is.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) enum Pace {
+pub(super) enum LoadLevel {
     /// Writes trigger one flush after another.
     #[default]
     Busy,
@@ -60,12 +60,12 @@ pub(super) struct Waste {
 
 /// The size of a tree.
 #[derive(Clone, Copy, Debug, Default)]
-struct Weight {
+struct TreeSize {
     bytes: u64,
     tables: u64,
 }
 
-impl Weight {
+impl TreeSize {
     fn of(tree: &AnyTree) -> Self {
         Self { bytes: tree.disk_space(), tables: internals::table_bytes(tree) }
     }
@@ -80,7 +80,7 @@ impl Waste {
     /// unmerged record may have replaced another record. If merging is expensive, only tombstones
     /// are counted.
     pub(super) fn at_open(tree: &AnyTree) -> Self {
-        let (weight, records) = (Weight::of(tree), internals::records(tree));
+        let (weight, records) = (TreeSize::of(tree), internals::records(tree));
         let above =
             if weight.merges_cheaply() { records.unmerged } else { records.unmerged_tombstones };
         let part = u128::from(weight.bytes) * u128::from(above) / u128::from(records.all.max(1));
@@ -122,7 +122,7 @@ impl Waste {
 
     /// Returns the maximum bytes that a merge of all tables writes before it frees any space.
     pub(super) fn merge_bytes(&self, tree: &AnyTree) -> u64 {
-        Weight::of(tree).tables.saturating_add(self.left_in_known)
+        TreeSize::of(tree).tables.saturating_add(self.left_in_known)
     }
 
     /// True when all tables should be merged. `more` are the bytes that the next flush would
@@ -130,18 +130,18 @@ impl Waste {
     pub(super) fn is_worth_a_merge(
         &self,
         tree: &AnyTree,
-        (pace, flush_bytes): (Pace, u64),
+        (pace, flush_bytes): (LoadLevel, u64),
         more: u64,
     ) -> bool {
-        let weight = Weight::of(tree);
+        let weight = TreeSize::of(tree);
         let wasted = (self.suspected + self.known() + more).min(weight.bytes);
         let gain = wasted.saturating_sub(self.stuck);
         let rest = weight.bytes - wasted;
         let (part, least) = match (pace, weight.merges_cheaply()) {
-            (Pace::Busy, true) => (BUSY_PART, BUSY_BYTES),
-            (Pace::Busy, false) => (BUSY_PART, BUSY_RECORD_BYTES),
-            (Pace::Rest, true) => (REST_PART, REST_FLUSHES * flush_bytes),
-            (Pace::Rest, false) => (REST_PART, REST_RECORD_FLUSHES * flush_bytes),
+            (LoadLevel::Busy, true) => (BUSY_PART, BUSY_BYTES),
+            (LoadLevel::Busy, false) => (BUSY_PART, BUSY_RECORD_BYTES),
+            (LoadLevel::Rest, true) => (REST_PART, REST_FLUSHES * flush_bytes),
+            (LoadLevel::Rest, false) => (REST_PART, REST_RECORD_FLUSHES * flush_bytes),
         };
         gain >= least && gain >= rest / part
     }

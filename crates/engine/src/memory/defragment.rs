@@ -4,7 +4,7 @@
 //! few records can pin many pages. Reallocating those records packs them into fewer pages.
 
 use super::key::Probe;
-use super::node::{Books, Node, SharedNode, own};
+use super::node::{Node, SharedNode, TreeAccounting, own};
 
 /// One step of a pass over the tree.
 pub(super) struct Step {
@@ -27,7 +27,7 @@ impl Step {
         &mut self,
         node: &mut SharedNode,
         from: &Probe<'_>,
-        books: &mut Books,
+        books: &mut TreeAccounting,
     ) -> Option<Vec<u8>> {
         let moved = match own(node, books) {
             Node::Leaf(leaf) if self.bytes_left == 0 && leaf.len() > 0 => return Some(leaf.key(0)),

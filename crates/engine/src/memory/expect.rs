@@ -8,7 +8,7 @@
 
 use std::hint::black_box;
 
-use super::heads::Spot;
+use super::heads::RoughPosition;
 use super::inner::Inner;
 use super::key::Probe;
 use super::leaf::Leaf;
@@ -24,19 +24,19 @@ const LEAD: usize = 3;
 
 /// The state of one lookup in progress.
 #[derive(Debug)]
-struct Way<'a> {
+struct Lookup<'a> {
     probe: Probe<'a>,
     node: &'a Node,
     /// The node's parent, and the node's index in that parent.
     parent: Option<(&'a Inner, usize)>,
     /// Where the key belongs in the inner node.
-    spot: Spot<'a>,
+    spot: RoughPosition<'a>,
     path: Path,
     /// The likely index of the record in its leaf.
     at: Option<usize>,
 }
 
-impl<'a> Way<'a> {
+impl<'a> Lookup<'a> {
     fn leaf(&self) -> Option<&'a Leaf> {
         self.node.as_leaf()
     }
@@ -83,7 +83,7 @@ pub(super) fn expect(root: &Node, keys: &[&[u8]], paths: &Paths, queue: &Queue) 
 pub(super) fn expect_nth(root: &Node, places: &[(&[u8], usize)], paths: &Paths, queue: &Queue) {
     for places in places.chunks(WIDTH) {
         at_leaves(root, places.iter().map(|(from, _)| *from), paths, |ways| {
-            let prefetch = |ways: &[Way<'_>], nth: usize| {
+            let prefetch = |ways: &[Lookup<'_>], nth: usize| {
                 let Some((way, (_, before))) = ways.get(nth).zip(places.get(nth)) else { return };
                 way.leaf().into_iter().for_each(|leaf| leaf.cells().lines().prefetch());
                 way.neighbours().take(leaves_for(*before)).for_each(|leaf| leaf.prefetch());
@@ -137,18 +137,18 @@ fn at_leaves<'a>(
     root: &'a Node,
     mut keys: impl ExactSizeIterator<Item = &'a [u8]>,
     paths: &Paths,
-    finish: impl FnOnce(&mut [Way<'a>]),
+    finish: impl FnOnce(&mut [Lookup<'a>]),
 ) {
     let count = keys.len();
     // A single lookup has nothing to overlap with.
     if count < 2 {
         return;
     }
-    let mut ways: [Way<'_>; WIDTH] = std::array::from_fn(|_| Way {
+    let mut ways: [Lookup<'_>; WIDTH] = std::array::from_fn(|_| Lookup {
         probe: keys.next().map_or_else(Probe::default, Probe::new),
         node: root,
         parent: None,
-        spot: Spot::Rank(0),
+        spot: RoughPosition::Rank(0),
         path: Path::default(),
         at: None,
     });
@@ -160,13 +160,13 @@ fn at_leaves<'a>(
         level += 1;
     }
     finish(ways);
-    for Way { probe, path, at, .. } in ways {
+    for Lookup { probe, path, at, .. } in ways {
         paths.set(probe.hash(), path.ending(level, at.unwrap_or(LEAF_MAX)));
     }
 }
 
 /// Advances all lookups by one level. Each step reads what the previous step has prefetched.
-fn descend(ways: &mut [Way<'_>], level: u32) {
+fn descend(ways: &mut [Lookup<'_>], level: u32) {
     if level > 0 {
         for way in &*ways {
             if let Node::Inner(inner) = way.node {

@@ -44,7 +44,7 @@ pub(super) struct Heads {
     common: usize,
     len: usize,
     /// The separators' common prefix, which can be compared without reading a separator.
-    beginning: Beginning,
+    beginning: CommonPrefix,
     lines: Box<Lines>,
     /// The longest run of equal heads, if it is long enough to help.
     run: Option<Box<Run>>,
@@ -75,7 +75,7 @@ struct Run {
 
 /// A key's approximate position, as determined from the last head of each block.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Spot<'a> {
+pub(super) enum RoughPosition<'a> {
     /// The key's rank.
     Rank(usize),
     /// The block to search.
@@ -96,7 +96,7 @@ impl Heads {
         Self {
             common: 0,
             len: 0,
-            beginning: Beginning::default(),
+            beginning: CommonPrefix::default(),
             lines: Box::new(Lines::EMPTY),
             run: None,
         }
@@ -144,7 +144,7 @@ impl Heads {
         self.common = common_bytes(separators);
         self.len = separators.len();
         let first = separators.first().map_or_else(Default::default, Key::as_slice);
-        self.beginning = Beginning::new(first.get(..self.common).unwrap_or(first));
+        self.beginning = CommonPrefix::new(first.get(..self.common).unwrap_or(first));
         let heads = separators.iter().map(|key| head(key.as_slice(), self.common));
         self.lines.set(heads);
         self.run = if depth < RUNS_NESTED { self.longest_run(separators, depth) } else { None };
@@ -189,19 +189,23 @@ impl Heads {
     /// Returns the approximate position of `probe` among `separators`, using only the last head of
     /// each block. `self` must hold the heads of `separators`.
     #[inline]
-    pub(super) fn spot<'a>(&'a self, separators: &'a [Key], probe: &Probe<'_>) -> Spot<'a> {
+    pub(super) fn spot<'a>(
+        &'a self,
+        separators: &'a [Key],
+        probe: &Probe<'_>,
+    ) -> RoughPosition<'a> {
         let (mut heads, mut separators, mut before) = (self, separators, 0);
         loop {
             let beginning = heads.beginning.compare(probe);
             match beginning.then_with(|| heads.compare_long(separators, probe)) {
-                Ordering::Less => return Spot::Rank(before),
-                Ordering::Greater => return Spot::Rank(before + separators.len()),
+                Ordering::Less => return RoughPosition::Rank(before),
+                Ordering::Greater => return RoughPosition::Rank(before + separators.len()),
                 Ordering::Equal => {}
             }
             let wanted = probe.head(heads.common);
             let Some(run) = heads.run.as_ref().filter(|run| run.head == wanted) else {
                 let block = block_of(&heads.lines.tops, wanted);
-                return Spot::Block { heads, separators, before, block, wanted };
+                return RoughPosition::Block { heads, separators, before, block, wanted };
             };
             separators = separators.get(run.start..run.end).unwrap_or_default();
             before += run.start;
@@ -209,7 +213,7 @@ impl Heads {
         }
     }
 
-    /// Compares the beginning of `probe` with common bytes that are longer than a [`Beginning`].
+    /// Compares the beginning of `probe` with common bytes that are longer than a [`CommonPrefix`].
     #[inline]
     fn compare_long(&self, separators: &[Key], probe: &Probe<'_>) -> Ordering {
         if self.common <= INLINE_BYTES_MAX {
@@ -260,8 +264,9 @@ impl Lines {
     }
 }
 
-impl Spot<'_> {
-    /// Prefetches what [`Spot::rank`] will read, and returns the ranks that are still possible.
+impl RoughPosition<'_> {
+    /// Prefetches what [`RoughPosition::rank`] will read, and returns the ranks that are still
+    /// possible.
     #[inline]
     pub(super) fn prefetch(&self) -> Range<usize> {
         match *self {
@@ -297,14 +302,14 @@ impl Spot<'_> {
 
 /// The common prefix of some keys, truncated to the size of a padded key.
 #[derive(Clone, Copy, Debug, Default)]
-struct Beginning {
+struct CommonPrefix {
     /// The prefix in the word format of a [`Probe`].
     words: Words,
     /// A mask with all bits set for the bytes that the prefix covers.
     mask: Words,
 }
 
-impl Beginning {
+impl CommonPrefix {
     fn new(bytes: &[u8]) -> Self {
         let bytes = bytes.get(..INLINE_BYTES_MAX).unwrap_or(bytes);
         let ones = [0xff; INLINE_BYTES_MAX];

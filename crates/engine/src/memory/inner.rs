@@ -1,10 +1,10 @@
 //! Implements the B+tree's inner nodes, which hold child pointers and the separator keys between
 //! them.
 
-use super::heads::{HEADS_BYTES, Heads, Spot};
+use super::heads::{HEADS_BYTES, Heads, RoughPosition};
 use super::key::{Key, Probe};
 use super::ledger::key_bytes;
-use super::node::{Books, Node, SharedNode, own};
+use super::node::{Node, SharedNode, TreeAccounting, own};
 use super::prefetch::Region;
 use super::sizes::{ALLOCATION_BYTES, INNER_MAX};
 
@@ -85,7 +85,7 @@ impl Inner {
     /// Returns the approximate position of `probe`. Prefetches the heads that determine the exact
     /// position, and the corresponding child pointers.
     #[inline]
-    pub(super) fn spot(&self, probe: &Probe<'_>) -> Spot<'_> {
+    pub(super) fn spot(&self, probe: &Probe<'_>) -> RoughPosition<'_> {
         let spot = self.heads.spot(&self.separators, probe);
         let ranks = spot.prefetch();
         let children = self.children.get(ranks.start..ranks.end.min(self.len()));
@@ -179,7 +179,7 @@ impl Inner {
 
     /// Merges or refills child `at`, which has too few children or records, with the help of a
     /// neighbour.
-    pub(super) fn rebalance(&mut self, at: usize, books: &mut Books) {
+    pub(super) fn rebalance(&mut self, at: usize, books: &mut TreeAccounting) {
         // Invariant: there are at least two children (asserted above, and ensured by where nodes
         // are split).
         let left_at = if at + 1 < self.len() { at } else { at - 1 };

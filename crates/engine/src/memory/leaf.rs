@@ -3,7 +3,7 @@
 use super::cells::Cells;
 use super::fingerprint::Fingerprints;
 use super::key::{Key, Probe};
-use super::node::{Books, Node};
+use super::node::{Node, TreeAccounting};
 use super::prefetch::Region;
 use super::sizes::{ALLOCATION_BYTES, LEAF_MAX};
 use super::tombstone::GONE;
@@ -29,7 +29,7 @@ pub(super) const LEAF_BYTES: u64 =
 const _: () = assert!(2 * LEAF_MIN <= LEAF_MERGED_MAX && LEAF_MERGED_MAX < LEAF_MAX);
 const _: () = assert!(LEAF_MAX.is_multiple_of(8), "fingerprints are searched in words of 8");
 
-/// Some records, sorted by key. Each change updates the [`Books`] of the tree.
+/// Some records, sorted by key. Each change updates the [`TreeAccounting`] of the tree.
 #[derive(Debug)]
 pub(super) struct Leaf {
     prints: Fingerprints,
@@ -133,7 +133,7 @@ impl Leaf {
 
     /// Replaces the value at `at`, in place if the old value has the same length and is not shared.
     #[inline]
-    pub(super) fn replace(&mut self, at: usize, value: NewValue<'_>, books: &mut Books) {
+    pub(super) fn replace(&mut self, at: usize, value: NewValue<'_>, books: &mut TreeAccounting) {
         if let NewValue::Copied(bytes) = value {
             if let Some(old) = self.values.get_mut(at) {
                 if old.overwrite(bytes) {
@@ -153,7 +153,7 @@ impl Leaf {
         &mut self,
         at: usize,
         value: NewValue<'_>,
-        books: &mut Books,
+        books: &mut TreeAccounting,
     ) -> Option<Value> {
         let (in_cell, apart) = value.into_parts();
         let before = self.cells.capacity_bytes();
@@ -174,7 +174,7 @@ impl Leaf {
         &mut self,
         probe: &Probe<'_>,
         value: NewValue<'_>,
-        books: &mut Books,
+        books: &mut TreeAccounting,
     ) -> Option<Self> {
         let is_next = self.run > 0 && self.cells.is_after_last(probe.as_slice());
         let at = if is_next { self.len() } else { self.cells.rank(probe.as_slice()) };
@@ -209,7 +209,7 @@ impl Leaf {
     }
 
     /// Removes the record at `at`.
-    pub(super) fn remove(&mut self, at: usize, books: &mut Books) {
+    pub(super) fn remove(&mut self, at: usize, books: &mut TreeAccounting) {
         let (before, apart) = (self.cells.capacity_bytes(), self.values.remove(at));
         self.write_off(at, apart, books);
         self.prints.remove(at, self.len());
@@ -218,7 +218,7 @@ impl Leaf {
     }
 
     /// Removes all records.
-    pub(super) fn clear(&mut self, books: &mut Books) {
+    pub(super) fn clear(&mut self, books: &mut TreeAccounting) {
         for at in (0..self.len()).rev() {
             let apart = self.values.take(at);
             self.write_off(at, apart, books);
@@ -230,7 +230,7 @@ impl Leaf {
     /// Subtracts the record at `at` from the tree's statistics. `apart` is its value, if that is
     /// stored outside of the cell.
     #[inline]
-    fn write_off(&self, at: usize, apart: Option<Value>, books: &mut Books) {
+    fn write_off(&self, at: usize, apart: Option<Value>, books: &mut TreeAccounting) {
         let cells = &self.cells;
         let bytes = cells.prefix().len() + cells.suffix(at).len() + cells.value(at).len();
         books.live.records -= 1;
@@ -242,7 +242,7 @@ impl Leaf {
 
     /// Evens out two neighbours. Returns the new separator, or `None` when everything in `right`
     /// was moved into `self`.
-    pub(super) fn level(&mut self, right: &mut Self, books: &mut Books) -> Option<Key> {
+    pub(super) fn level(&mut self, right: &mut Self, books: &mut TreeAccounting) -> Option<Key> {
         let (total, before) = (self.len() + right.len(), self.capacity_bytes_with(right));
         // An empty leaf is not refilled: after a run of deletions, its neighbour often goes next.
         let merges = total <= LEAF_MERGED_MAX || self.len() == 0 || right.len() == 0;
@@ -287,7 +287,13 @@ impl Leaf {
         self.values.pop()
     }
 
-    fn insert_at(&mut self, at: usize, probe: &Probe<'_>, value: NewValue<'_>, books: &mut Books) {
+    fn insert_at(
+        &mut self,
+        at: usize,
+        probe: &Probe<'_>,
+        value: NewValue<'_>,
+        books: &mut TreeAccounting,
+    ) {
         let (in_cell, apart) = value.into_parts();
         let before = self.cells.capacity_bytes();
         self.run_at = u8::try_from(at + 1).unwrap_or_default();

@@ -57,7 +57,7 @@ impl Node {
 /// Returns `node` for modification in place. If a view or the reclaim queue shares the node, it is
 /// replaced by a copy first.
 #[inline]
-pub(super) fn own<'a>(node: &'a mut SharedNode, books: &mut Books) -> &'a mut Node {
+pub(super) fn own<'a>(node: &'a mut SharedNode, books: &mut TreeAccounting) -> &'a mut Node {
     // If a view is dropped right after this check, the copy is needless but harmless. A unique node
     // can't become shared meanwhile: nobody else has a reference to clone.
     if !node.is_unique() {
@@ -67,21 +67,21 @@ pub(super) fn own<'a>(node: &'a mut SharedNode, books: &mut Books) -> &'a mut No
 }
 
 #[inline(never)]
-fn replace_by_copy(node: &mut SharedNode, books: &mut Books) {
+fn replace_by_copy(node: &mut SharedNode, books: &mut TreeAccounting) {
     let copy = SharedNode::new(node.copy());
     books.displaced(std::mem::replace(node, copy));
 }
 
 /// The accounting that each change of the tree updates.
 #[derive(Debug)]
-pub(super) struct Books {
+pub(super) struct TreeAccounting {
     /// The statistics of the live tree.
     pub(super) live: Ledger,
     /// Nodes and values that the live tree has dropped.
     pub(super) reclaim: Reclaim,
 }
 
-impl Books {
+impl TreeAccounting {
     /// Counts a node of the live tree that was replaced by its copy; views still use it.
     fn displaced(&mut self, node: SharedNode) {
         self.reclaim.hold_node(&node);

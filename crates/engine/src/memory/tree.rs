@@ -8,20 +8,20 @@ use super::inner::{Inner, Split};
 use super::key::Probe;
 use super::leaf::Leaf;
 use super::ledger::Ledger;
-use super::node::{Books, Node, SharedNode, own};
+use super::node::{Node, SharedNode, TreeAccounting, own};
 use super::path::{Path, Paths, finger_hash};
 use super::prefetch::Queue;
 use super::reclaim::Reclaim;
 use super::sizes::LEAF_MAX;
 use super::value::{NewValue, SMALL_BYTES_MAX, Value};
-use super::visit::{self, Ended, Start};
+use super::visit::{self, Start, VisitEnd};
 use crate::engine::{EngineError, Found, Step, Visitor};
 
 /// A persistent B+tree: cloning the root freezes it.
 #[derive(Debug)]
 pub(super) struct Tree {
     root: SharedNode,
-    books: Books,
+    books: TreeAccounting,
     paths: Paths,
     /// Pending prefetches. Each get, put and remove issues the next one.
     prefetches: Queue,
@@ -32,7 +32,7 @@ impl Tree {
     pub(super) fn new(reclaim: Reclaim) -> Self {
         Self {
             root: empty_root(),
-            books: Books { live: empty_ledger(), reclaim },
+            books: TreeAccounting { live: empty_ledger(), reclaim },
             paths: Paths::new(),
             prefetches: Queue::new(),
         }
@@ -79,7 +79,7 @@ impl Tree {
             end_of(&self.root, *path).is_some_and(|(leaf, at)| leaf.cells().is_before(at, from))
         };
         let start = guess.filter(is_right).unwrap_or_else(|| {
-            let Reached { leaf, path, level } = self.find_leaf(&probe, guess);
+            let FoundLeaf { leaf, path, level } = self.find_leaf(&probe, guess);
             leaf.cells().lines().prefetch();
             super::expect::expect_counted(&self.root, path, before);
             path.ending(level, leaf.cells().rank(from))
@@ -101,7 +101,7 @@ impl Tree {
 
     /// Remembers the path to the record at which a visit has ended, because that record is often
     /// changed next.
-    fn remember(&self, ended: Ended) {
+    fn remember(&self, ended: VisitEnd) {
         ended.into_iter().for_each(|(hash, path)| self.paths.set(hash, path));
     }
 
@@ -120,17 +120,17 @@ impl Tree {
     }
 
     /// As [`Tree::find_leaf`], and remembers the path for `probe`.
-    fn locate(&self, probe: &Probe<'_>, guess: Option<Path>) -> Located<'_> {
-        let Reached { leaf, path, level } = self.find_leaf(probe, guess);
+    fn locate(&self, probe: &Probe<'_>, guess: Option<Path>) -> LeafPosition<'_> {
+        let FoundLeaf { leaf, path, level } = self.find_leaf(probe, guess);
         let at = leaf.find(probe);
         let path = path.ending(level, at.unwrap_or(LEAF_MAX));
         self.paths.set(probe.hash(), path);
-        Located { leaf, at, path }
+        LeafPosition { leaf, at, path }
     }
 
     /// Finds the leaf to which `probe` belongs. `guess` is the path remembered for its hash.
     #[inline]
-    fn find_leaf(&self, probe: &Probe<'_>, guess: Option<Path>) -> Reached<'_> {
+    fn find_leaf(&self, probe: &Probe<'_>, guess: Option<Path>) -> FoundLeaf<'_> {
         let finger = finger_hash(probe.as_slice());
         let guess = guess.or_else(|| self.paths.find(finger));
         let known = guess.and_then(|path| covering(&self.root, path, probe));
@@ -164,7 +164,7 @@ impl Tree {
     }
 
     fn locate_and_put(&mut self, probe: &Probe<'_>, guess: Option<Path>, value: NewValue<'_>) {
-        let Located { path, at, .. } = self.locate(probe, guess);
+        let LeafPosition { path, at, .. } = self.locate(probe, guess);
         let leaf = own_leaf(&mut self.root, path, &mut self.books);
         if let Some(at) = at {
             leaf.replace(at, value, &mut self.books);
@@ -185,7 +185,7 @@ impl Tree {
     /// Takes the value of `key` for modification, after which the caller must put it back. A large
     /// value is moved out of the tree without a copy, unless it is shared.
     pub(super) fn take(&mut self, key: &[u8]) -> BytesMut {
-        let Located { path, at: Some(at), .. } = self.locate(&Probe::new(key), None) else {
+        let LeafPosition { path, at: Some(at), .. } = self.locate(&Probe::new(key), None) else {
             return BytesMut::new();
         };
         let leaf = own_leaf(&mut self.root, path, &mut self.books);
@@ -210,7 +210,7 @@ impl Tree {
         }
         // Look the key up first, to avoid needlessly copying nodes that a view shares.
         let located = self.locate(&Probe::hashed(key, hash), guess);
-        let Located { path, at: Some(_), .. } = located else { return };
+        let LeafPosition { path, at: Some(_), .. } = located else { return };
         if !self.remove_at(path, key) {
             self.remove_run(path, 1);
         }
@@ -220,7 +220,7 @@ impl Tree {
     /// leaf is not refilled from the next leaf, whose records are about to be removed as well.
     pub(super) fn remove_all(&mut self, mut keys: &[&[u8]]) {
         while let [first, others @ ..] = keys {
-            let Located { leaf, at, path } = self.locate(&Probe::new(first), None);
+            let LeafPosition { leaf, at, path } = self.locate(&Probe::new(first), None);
             let Some(at) = at else {
                 keys = others;
                 continue;
@@ -296,7 +296,7 @@ pub(super) fn count(
 }
 
 /// The leaf to which a key belongs.
-struct Reached<'a> {
+struct FoundLeaf<'a> {
     leaf: &'a Leaf,
     /// The path to the leaf. Its entries from `level` on are unused.
     path: Path,
@@ -304,7 +304,7 @@ struct Reached<'a> {
 }
 
 /// The leaf to which a key belongs, and the key's index in that leaf.
-struct Located<'a> {
+struct LeafPosition<'a> {
     leaf: &'a Leaf,
     /// The key's index, or `None` if the key does not exist.
     at: Option<usize>,
@@ -312,7 +312,7 @@ struct Located<'a> {
 }
 
 /// Searches from the root down.
-fn search<'a>(root: &'a Node, probe: &Probe<'_>) -> Reached<'a> {
+fn search<'a>(root: &'a Node, probe: &Probe<'_>) -> FoundLeaf<'a> {
     let (mut node, mut path, mut level) = (root, Path::default(), 0);
     loop {
         match node {
@@ -321,14 +321,14 @@ fn search<'a>(root: &'a Node, probe: &Probe<'_>) -> Reached<'a> {
                 path.set(level, at);
                 (node, level) = (inner.child(at), level + 1);
             }
-            Node::Leaf(leaf) => return Reached { leaf, path, level },
+            Node::Leaf(leaf) => return FoundLeaf { leaf, path, level },
         }
     }
 }
 
 /// The leaf at the end of `path`, if `probe` is between the nearest separators on both sides of it.
 #[inline]
-fn covering<'a>(root: &'a Node, path: Path, probe: &Probe<'_>) -> Option<Reached<'a>> {
+fn covering<'a>(root: &'a Node, path: Path, probe: &Probe<'_>) -> Option<FoundLeaf<'a>> {
     let (mut node, mut rest, mut level) = (root, path, 0);
     let (mut low, mut high) = (None, None);
     loop {
@@ -342,7 +342,7 @@ fn covering<'a>(root: &'a Node, path: Path, probe: &Probe<'_>) -> Option<Reached
             Node::Leaf(leaf) => {
                 let is_within = low.is_none_or(|low| probe.compare(low).is_ge())
                     && high.is_none_or(|high| probe.compare(high).is_lt());
-                return is_within.then_some(Reached { leaf, path, level });
+                return is_within.then_some(FoundLeaf { leaf, path, level });
             }
         }
     }
@@ -386,7 +386,11 @@ fn follow_sole<'a>(
 
 /// The leaf at the end of `path`, which must lead to one, for changing it.
 #[inline]
-fn own_leaf<'a>(root: &'a mut SharedNode, mut path: Path, books: &mut Books) -> &'a mut Leaf {
+fn own_leaf<'a>(
+    root: &'a mut SharedNode,
+    mut path: Path,
+    books: &mut TreeAccounting,
+) -> &'a mut Leaf {
     let mut node = root;
     loop {
         match own(node, books) {
@@ -411,7 +415,7 @@ fn insert_below(
     mut path: Path,
     probe: &Probe<'_>,
     value: NewValue<'_>,
-    books: &mut Books,
+    books: &mut TreeAccounting,
 ) -> Option<Split> {
     match own(node, books) {
         Node::Inner(inner) => {
@@ -434,7 +438,12 @@ fn insert_below(
 
 /// Removes `count` records from the end of `path` on; true when `node` has too few children or
 /// records afterwards.
-fn remove_below(node: &mut SharedNode, mut path: Path, count: usize, books: &mut Books) -> bool {
+fn remove_below(
+    node: &mut SharedNode,
+    mut path: Path,
+    count: usize,
+    books: &mut TreeAccounting,
+) -> bool {
     let at = path.next_place();
     match own(node, books) {
         Node::Inner(inner) => {

@@ -24,12 +24,12 @@ pub(super) struct UndoLog {
 struct Step {
     start: usize,
     key_bytes: usize,
-    before: Before,
+    before: PriorValue,
 }
 
 /// What a key held before a step changed it.
 #[derive(Debug)]
-enum Before {
+enum PriorValue {
     Nothing,
     Tombstone,
     /// A small value, which is copied into the step's bytes.
@@ -70,10 +70,10 @@ impl UndoLog {
 
     fn note_record(&mut self, tree: &Tree, key: &[u8]) {
         match tree.get(key) {
-            None => self.push(key, Before::Nothing, &[]),
-            Some(value) if is_gone(&value) => self.push(key, Before::Tombstone, &[]),
-            Some(Found::Small(value)) => self.push(key, Before::Copied, value),
-            Some(value) => self.push(key, Before::Shared(value.into_bytes()), &[]),
+            None => self.push(key, PriorValue::Nothing, &[]),
+            Some(value) if is_gone(&value) => self.push(key, PriorValue::Tombstone, &[]),
+            Some(Found::Small(value)) => self.push(key, PriorValue::Copied, value),
+            Some(value) => self.push(key, PriorValue::Shared(value.into_bytes()), &[]),
         }
     }
 
@@ -87,7 +87,7 @@ impl UndoLog {
             return self.note_record(tree, key);
         };
         for patch in patches {
-            let before = Before::Part { offset: patch.offset, len: value.len() };
+            let before = PriorValue::Part { offset: patch.offset, len: value.len() };
             self.push(key, before, &value.part(patch.range()));
         }
     }
@@ -97,11 +97,11 @@ impl UndoLog {
     pub(super) fn note_rename(&mut self, tree: &Tree, from: &[u8], to: &[u8]) {
         if self.is_on {
             self.note_record(tree, to);
-            self.push(from, Before::Renamed, to);
+            self.push(from, PriorValue::Renamed, to);
         }
     }
 
-    fn push(&mut self, key: &[u8], before: Before, replaced: &[u8]) {
+    fn push(&mut self, key: &[u8], before: PriorValue, replaced: &[u8]) {
         self.steps.push(Step { start: self.bytes.len(), key_bytes: key.len(), before });
         self.bytes.extend_from_slice(key);
         self.bytes.extend_from_slice(replaced);
@@ -112,15 +112,15 @@ impl UndoLog {
         while let Some(Step { start, key_bytes, before }) = self.steps.pop() {
             let (key, bytes) = self.bytes.split_at(start).1.split_at(key_bytes);
             match before {
-                Before::Nothing => tree.remove(key),
-                Before::Tombstone => tree.put(key, NewValue::Copied(&GONE)),
-                Before::Copied => tree.put(key, NewValue::Copied(bytes)),
-                Before::Shared(value) => tree.put(key, NewValue::Given(value)),
-                Before::Renamed => {
+                PriorValue::Nothing => tree.remove(key),
+                PriorValue::Tombstone => tree.put(key, NewValue::Copied(&GONE)),
+                PriorValue::Copied => tree.put(key, NewValue::Copied(bytes)),
+                PriorValue::Shared(value) => tree.put(key, NewValue::Given(value)),
+                PriorValue::Renamed => {
                     let value = tree.take(bytes);
                     tree.put_given(key, value.freeze());
                 }
-                Before::Part { offset, len } => {
+                PriorValue::Part { offset, len } => {
                     let mut value = tree.take(key);
                     value.truncate(len);
                     Patch { offset, bytes }.apply_to_part(0, &mut value);

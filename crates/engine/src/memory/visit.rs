@@ -15,15 +15,20 @@ const STACK_KEY_BYTES: usize = 96;
 pub(super) type Start<'a> = (&'a [u8], Path);
 
 /// The record at which a visitor has ended its visit: the hash of its key, and the path to it.
-pub(super) type Ended = Option<(u64, Path)>;
+pub(super) type VisitEnd = Option<(u64, Path)>;
 
 /// Visits the records from `from` on with `key < to` in ascending order (`to` empty: to the end).
-pub(super) fn up(root: &Node, from: Start<'_>, to: &[u8], visitor: Visitor<'_>) -> Ended {
+pub(super) fn up(root: &Node, from: Start<'_>, to: &[u8], visitor: Visitor<'_>) -> VisitEnd {
     up_below(root, Some(from), to, visitor).break_value()?
 }
 
 /// Visits the records before `to` with `from <= key` in descending order (no `to`: from the end).
-pub(super) fn back(root: &Node, from: &[u8], to: Option<Start<'_>>, visitor: Visitor<'_>) -> Ended {
+pub(super) fn back(
+    root: &Node,
+    from: &[u8],
+    to: Option<Start<'_>>,
+    visitor: Visitor<'_>,
+) -> VisitEnd {
     back_below(root, from, to, visitor).break_value()?
 }
 
@@ -63,7 +68,7 @@ fn descend(start: &mut Option<Start<'_>>) -> Option<usize> {
 
 /// Prepends the child index `at` to the path of the record at which a scan has ended.
 #[inline]
-fn ended_below(flow: ControlFlow<Ended>, at: usize) -> ControlFlow<Ended> {
+fn ended_below(flow: ControlFlow<VisitEnd>, at: usize) -> ControlFlow<VisitEnd> {
     flow.map_break(|ended| ended.map(|(hash, path)| (hash, path.below(at))))
 }
 
@@ -93,7 +98,7 @@ fn up_below(
     mut from: Option<Start<'_>>,
     to: &[u8],
     visitor: Visitor<'_>,
-) -> ControlFlow<Ended> {
+) -> ControlFlow<VisitEnd> {
     match node {
         Node::Inner(inner) => (descend(&mut from).unwrap_or(0)..inner.len()).try_for_each(|at| {
             ended_below(up_below(inner.child(at), from.take(), to, visitor), at)
@@ -113,7 +118,7 @@ fn back_below(
     from: &[u8],
     mut to: Option<Start<'_>>,
     visitor: Visitor<'_>,
-) -> ControlFlow<Ended> {
+) -> ControlFlow<VisitEnd> {
     match node {
         Node::Inner(inner) => {
             let last = descend(&mut to).unwrap_or(inner.len() - 1);
@@ -136,7 +141,7 @@ fn show(
     places: impl Iterator<Item = usize>,
     is_within: impl Fn(&[u8]) -> bool,
     visitor: Visitor<'_>,
-) -> ControlFlow<Ended> {
+) -> ControlFlow<VisitEnd> {
     let prefix = leaf.cells().prefix();
     let (mut short, mut long) = ([0; STACK_KEY_BYTES], Vec::new());
     if let Some(target) = short.get_mut(..prefix.len()) {

@@ -11,35 +11,35 @@ use bytes::{Bytes, BytesMut};
 
 use crate::background::Background;
 use crate::engine::{Engine, EngineError, EngineStats, Found, Reader, Replaced, View, Visitor};
-use crate::way::Way;
+use crate::way::Direction;
 use crate::work::Fetched;
 
 /// Two engines that must agree. Durability, background work and statistics come from the first.
 #[derive(Debug)]
 pub struct MirrorEngine<A, B> {
-    both: Both<A, B>,
+    both: MirrorReader<A, B>,
     /// Keys whose last put was marked.
     plain: BTreeSet<Vec<u8>>,
 }
 
 /// A reader that compares the first engine's in-memory records with the second engine's full state.
 #[derive(Debug)]
-struct Both<A, B> {
+struct MirrorReader<A, B> {
     first: A,
     second: B,
 }
 
-impl<A: Engine, B: Engine> Reader for Both<A, B> {
+impl<A: Engine, B: Engine> Reader for MirrorReader<A, B> {
     fn get(&self, key: &[u8]) -> Result<Option<Found<'_>>, EngineError> {
         get_both(self.first.resident(), &self.second, key)
     }
 
     fn visit(&self, from: &[u8], to: &[u8], visitor: Visitor<'_>) -> Result<(), EngineError> {
-        visit_both(self.first.resident(), &self.second, Way::Up, (from, to), visitor)
+        visit_both(self.first.resident(), &self.second, Direction::Up, (from, to), visitor)
     }
 
     fn visit_back(&self, from: &[u8], to: &[u8], visitor: Visitor<'_>) -> Result<(), EngineError> {
-        visit_both(self.first.resident(), &self.second, Way::Back, (from, to), visitor)
+        visit_both(self.first.resident(), &self.second, Direction::Back, (from, to), visitor)
     }
 }
 
@@ -51,7 +51,7 @@ impl<A: Engine, B: Engine> MirrorEngine<A, B> {
     pub fn new(first: A, second: B) -> Self {
         assert_eq!(first.applied(), second.applied(), "the mirrored engines differ from the start");
         compare_all(&first, &second);
-        Self { both: Both { first, second }, plain: BTreeSet::new() }
+        Self { both: MirrorReader { first, second }, plain: BTreeSet::new() }
     }
 
     /// Compares all records of both.
@@ -70,7 +70,7 @@ impl<A: Engine, B: Engine> MirrorEngine<A, B> {
 
 /// Fails unless both have the same records.
 fn compare_all(first: &dyn Reader, second: &dyn Reader) {
-    for way in [Way::Up, Way::Back] {
+    for way in [Direction::Up, Direction::Back] {
         let seen =
             visit_both(first, second, way, (b"", b""), &mut |_, _| ControlFlow::Continue(()));
         seen.expect("the mirrored engines can be read");
@@ -91,7 +91,7 @@ fn get_both<'a>(
 fn visit_both(
     first: &dyn Reader,
     second: &dyn Reader,
-    way: Way,
+    way: Direction,
     (from, to): (&[u8], &[u8]),
     visitor: Visitor<'_>,
 ) -> Result<(), EngineError> {
@@ -140,11 +140,11 @@ impl<A: Engine, B: Engine> Reader for MirrorEngine<A, B> {
     }
 
     fn visit(&self, from: &[u8], to: &[u8], visitor: Visitor<'_>) -> Result<(), EngineError> {
-        visit_both(&self.both.first, &self.both.second, Way::Up, (from, to), visitor)
+        visit_both(&self.both.first, &self.both.second, Direction::Up, (from, to), visitor)
     }
 
     fn visit_back(&self, from: &[u8], to: &[u8], visitor: Visitor<'_>) -> Result<(), EngineError> {
-        visit_both(&self.both.first, &self.both.second, Way::Back, (from, to), visitor)
+        visit_both(&self.both.first, &self.both.second, Direction::Back, (from, to), visitor)
     }
 }
 
@@ -240,13 +240,13 @@ impl<A: Engine, B: Engine> Engine for MirrorEngine<A, B> {
     }
 
     fn view_within_batch(&self) -> Option<Box<dyn View>> {
-        let Both { first, second, .. } = &self.both;
+        let MirrorReader { first, second, .. } = &self.both;
         let (first, second) = (first.view_within_batch()?, second.view_within_batch()?);
         Some(Box::new(MirrorView { first, second }))
     }
 
     fn read_only_copy(&self) -> Option<Box<dyn Engine>> {
-        let both = Both {
+        let both = MirrorReader {
             first: self.both.first.read_only_copy()?,
             second: self.both.second.read_only_copy()?,
         };
@@ -305,11 +305,11 @@ impl Reader for MirrorView {
     }
 
     fn visit(&self, from: &[u8], to: &[u8], visitor: Visitor<'_>) -> Result<(), EngineError> {
-        visit_both(&*self.first, &*self.second, Way::Up, (from, to), visitor)
+        visit_both(&*self.first, &*self.second, Direction::Up, (from, to), visitor)
     }
 
     fn visit_back(&self, from: &[u8], to: &[u8], visitor: Visitor<'_>) -> Result<(), EngineError> {
-        visit_both(&*self.first, &*self.second, Way::Back, (from, to), visitor)
+        visit_both(&*self.first, &*self.second, Direction::Back, (from, to), visitor)
     }
 }
 

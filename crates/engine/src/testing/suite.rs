@@ -16,7 +16,7 @@ use bytes::Bytes;
 pub use self::model::random_operations_equal_the_model;
 use self::model::{Dice, Model, assert_same};
 use crate::engine::{Engine, EngineError, Found, Reader, View};
-use crate::way::Way;
+use crate::way::Direction;
 
 /// Opens a fresh, empty engine.
 pub type Open<'a> = &'a mut dyn FnMut() -> Box<dyn Engine>;
@@ -190,7 +190,7 @@ pub fn a_visit_is_in_byte_order_and_within_its_bounds(open: Open<'_>) {
 pub fn a_visit_ends_where_the_visitor_says(open: Open<'_>) {
     let (engine, _) = hundred(open);
     for (wanted, way) in
-        [1, 2, 31, 32, 33, 99].into_iter().flat_map(|n| [(n, Way::Up), (n, Way::Back)])
+        [1, 2, 31, 32, 33, 99].into_iter().flat_map(|n| [(n, Direction::Up), (n, Direction::Back)])
     {
         let mut seen = 0;
         let visited = way.visit(&engine, (b"", b""), &mut |_, _| {

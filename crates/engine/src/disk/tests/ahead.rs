@@ -227,7 +227,7 @@ fn a_prefetched_range_is_scanned_again_without_disk_reads() {
 fn a_range_prefetched_backwards_serves_both_directions_from_memory() {
     let dir = tempfile::tempdir().unwrap();
     let (mut engine, mut model) = cold(dir.path());
-    let take = |reader: &dyn Reader, way: Way, (from, to): (&[u8], &[u8]), count: usize| {
+    let take = |reader: &dyn Reader, way: Direction, (from, to): (&[u8], &[u8]), count: usize| {
         let mut found = Vec::new();
         let visited = way.visit(reader, (from, to), &mut |key, _| {
             found.push(key.to_vec());
@@ -237,21 +237,23 @@ fn a_range_prefetched_backwards_serves_both_directions_from_memory() {
     };
     let mut view = engine.view();
     view.remember_ranges();
-    let lowest = take(&*view, Way::Back, (b"key:050", b"key:150"), 40).pop().unwrap();
-    take(&*view, Way::Back, (b"key:200", b""), 30);
+    let lowest = take(&*view, Direction::Back, (b"key:050", b"key:150"), 40).pop().unwrap();
+    take(&*view, Direction::Back, (b"key:200", b""), 30);
     assert!(engine.background_mut().unwrap().hold(view.take_fetched()));
     let gone = model.range(b"key:140".to_vec()..).next().unwrap().0.clone();
     engine.delete(&gone).unwrap();
     model.remove(&gone);
     let all: Vec<_> = model.range(lowest.clone()..b"key:150".to_vec()).map(|(k, _)| k).collect();
-    assert!(take(&*engine, Way::Up, (&lowest, b"key:150"), 99).iter().eq(all.iter().copied()));
-    let back = take(&*engine, Way::Back, (b"key:050", b"key:150"), all.len());
+    assert!(
+        take(&*engine, Direction::Up, (&lowest, b"key:150"), 99).iter().eq(all.iter().copied())
+    );
+    let back = take(&*engine, Direction::Back, (b"key:050", b"key:150"), all.len());
     assert!(back.iter().eq(all.iter().rev().copied()));
     let last: Vec<_> = model.keys().rev().take(30).cloned().collect();
-    assert_eq!(take(&*engine, Way::Back, (b"", b""), 30), last);
+    assert_eq!(take(&*engine, Direction::Back, (b"", b""), 30), last);
     assert_eq!(engine.stats().waited_reads, 0);
     // This goes further than what was read ahead, so the rest is read.
-    let further = take(&*engine, Way::Back, (b"key:050", b"key:150"), 99);
+    let further = take(&*engine, Direction::Back, (b"key:050", b"key:150"), 99);
     let all = model.range(b"key:050".to_vec()..b"key:150".to_vec()).map(|(key, _)| key);
     assert!(further.iter().eq(all.rev()));
     assert_eq!(engine.stats().waited_reads, 1);

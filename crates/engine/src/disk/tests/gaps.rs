@@ -26,11 +26,11 @@ fn queue(dir: &Path) -> Attended<Box<dyn Engine>> {
 
 /// The first records of the queue, up to [`TAKEN`].
 fn first(reader: &dyn Reader) -> Vec<Vec<u8>> {
-    nearest(reader, Way::Up)
+    nearest(reader, Direction::Up)
 }
 
 /// The first records of the queue in this direction, up to [`TAKEN`].
-fn nearest(reader: &dyn Reader, way: Way) -> Vec<Vec<u8>> {
+fn nearest(reader: &dyn Reader, way: Direction) -> Vec<Vec<u8>> {
     let mut keys = Vec::new();
     let visited = way.visit(reader, (b"queue:", b"queue;"), &mut |key, _| {
         keys.push(key.to_vec());
@@ -53,15 +53,15 @@ fn passed(engine: &dyn Engine) -> u64 {
 
 #[test]
 fn repeatedly_removing_the_first_records_does_not_rescan_tombstones() {
-    whoever_takes_the_nearest_records_passes_none_of_them_many_times(Way::Up);
+    whoever_takes_the_nearest_records_passes_none_of_them_many_times(Direction::Up);
 }
 
 #[test]
 fn repeatedly_removing_the_last_records_does_not_rescan_tombstones() {
-    whoever_takes_the_nearest_records_passes_none_of_them_many_times(Way::Back);
+    whoever_takes_the_nearest_records_passes_none_of_them_many_times(Direction::Back);
 }
 
-fn whoever_takes_the_nearest_records_passes_none_of_them_many_times(way: Way) {
+fn whoever_takes_the_nearest_records_passes_none_of_them_many_times(way: Direction) {
     let dir = tempfile::tempdir().unwrap();
     let mut engine = queue(dir.path());
     let mut taken = 0;
@@ -147,7 +147,7 @@ fn a_record_put_into_a_gap_is_found() {
 /// Compares what a visit of a part of `reader` returns with the model.
 fn compare(reader: &dyn Reader, model: &Model, (from, to, count): (u32, u32, usize)) {
     let (from, to) = (key(from), key(to));
-    for way in [Way::Up, Way::Back] {
+    for way in [Direction::Up, Direction::Back] {
         let mut found = Vec::new();
         let visited = way.visit(reader, (&from, &to), &mut |key, value| {
             found.push((key.to_vec(), value.to_bytes()));
@@ -156,8 +156,8 @@ fn compare(reader: &dyn Reader, model: &Model, (from, to, count): (u32, u32, usi
         visited.unwrap();
         let range = model.range(from.clone()..to.clone());
         let expected: Vec<_> = match way {
-            Way::Up => range.take(count).collect(),
-            Way::Back => range.rev().take(count).collect(),
+            Direction::Up => range.take(count).collect(),
+            Direction::Back => range.rev().take(count).collect(),
         };
         let found = found.iter().map(|(key, value)| (key, value));
         assert!(found.eq(expected), "{count} records {way:?}");

@@ -118,7 +118,7 @@ fn random_changes_during_loads_flushes_and_rollbacks_leave_ranges_equal_to_the_o
         served += u64::from(engine.background().unwrap().has_range_of(&key(number, 0)));
         let (whole, view) = (GROUPING.range(number), engine.view());
         let part = (key(number, roll(6, 300)), key(number + roll(8, 20) / 19, roll(7, 300)));
-        for ((from, to), way) in [(whole, Way::Up), (part, Way::Back)] {
+        for ((from, to), way) in [(whole, Direction::Up), (part, Direction::Back)] {
             let [found, expected] = [&*engine as &dyn Reader, &*view].map(|reader| {
                 let mut all = Vec::new();
                 let visited = way.visit(reader, (&from, &to), &mut |key, value| {

@@ -8,7 +8,7 @@ use super::*;
 /// An engine that finds the disk full for work of `kind`, until the list is cleared.
 fn without_space_for(dir: &Path, kind: WorkKind) -> DiskEngine {
     let factory = DiskFactory::new(DiskOptions { flush_bytes: 1024, ..SMALL });
-    let engine = factory.opener().open_at(home::Home::new(dir, 1)).unwrap();
+    let engine = factory.opener().open_at(home::StateDir::new(dir, 1)).unwrap();
     engine.base.no_space_for.lock().unwrap().push(kind);
     engine
 }

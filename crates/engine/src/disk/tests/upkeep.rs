@@ -125,7 +125,8 @@ fn lookups_and_scans_wait_for_no_change_of_the_tree() {
     let dir = tempfile::tempdir().unwrap();
     let (engine, model) = sealed(dir.path());
     drop(engine);
-    let engine = DiskFactory::new(SMALL).opener().open_at(home::Home::new(dir.path(), 1)).unwrap();
+    let engine =
+        DiskFactory::new(SMALL).opener().open_at(home::StateDir::new(dir.path(), 1)).unwrap();
     let base = Arc::clone(&engine.base);
     let (told, answers) = mpsc::channel();
     base.with(|tree| {
@@ -136,7 +137,7 @@ fn lookups_and_scans_wait_for_no_change_of_the_tree() {
                 assert_eq!(base.get(key).unwrap().as_ref(), Some(value));
             }
             let pin = base.pin();
-            let mut range = pin.range(Way::Up, (b"", b"")).unwrap();
+            let mut range = pin.range(Direction::Up, (b"", b"")).unwrap();
             let mut found = Model::new();
             while let pin::Next::Record((key, value)) = range.next(None).unwrap() {
                 found.insert(key, value);
@@ -156,7 +157,7 @@ fn lookups_and_scans_wait_for_no_change_of_the_tree() {
 fn a_tree_is_not_reopened_while_replaced_tables_have_readers() {
     let dir = tempfile::tempdir().unwrap();
     let factory = DiskFactory::new(DiskOptions { flush_bytes: 1024, ..SMALL });
-    let mut engine = factory.opener().open_at(home::Home::new(dir.path(), 1)).unwrap();
+    let mut engine = factory.opener().open_at(home::StateDir::new(dir.path(), 1)).unwrap();
     write_and_work(&mut engine);
     let looking = engine.base.tables().unwrap();
     write_and_work(&mut engine);

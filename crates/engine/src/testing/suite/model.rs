@@ -8,7 +8,7 @@ use bytes::Bytes;
 
 use super::Open;
 use crate::engine::{Engine, EngineError, Found, Reader, Replaced, View};
-use crate::way::Way;
+use crate::way::Direction;
 use crate::work::{Fetch, Prefetch};
 
 /// What an engine should hold.
@@ -115,7 +115,7 @@ pub(super) fn assert_same_range<R>(
 ) where
     R: Reader + ?Sized,
 {
-    for way in [Way::Up, Way::Back] {
+    for way in [Direction::Up, Direction::Back] {
         let mut expected = records_of(model, way, from, to);
         let visited = way.visit(reader, (from, to), &mut |key, value| {
             let next = expected.next();
@@ -132,7 +132,7 @@ pub(super) fn assert_same_range<R>(
 /// The records that a visit of `model` shows.
 fn records_of<'a>(
     model: &'a Model,
-    way: Way,
+    way: Direction,
     from: &[u8],
     to: &'a [u8],
 ) -> Box<dyn Iterator<Item = (&'a [u8], &'a [u8])> + 'a> {
@@ -140,8 +140,8 @@ fn records_of<'a>(
     let records = model.range::<[u8], _>(bounds).map(|(key, value)| (key.as_slice(), &value[..]));
     let is_before_end = move |key: &[u8]| to.is_empty() || key < to;
     match way {
-        Way::Up => Box::new(records.take_while(move |(key, _)| is_before_end(key))),
-        Way::Back => Box::new(records.rev().skip_while(move |(key, _)| !is_before_end(key))),
+        Direction::Up => Box::new(records.take_while(move |(key, _)| is_before_end(key))),
+        Direction::Back => Box::new(records.rev().skip_while(move |(key, _)| !is_before_end(key))),
     }
 }
 
@@ -375,10 +375,10 @@ impl Run {
         for before in [count - 1, 9 * count] {
             let found = self.engine.nth(from, to, before).expect("nth");
             let found = found.as_ref().map(|(key, value)| (key.as_slice(), &value[..]));
-            let expected = records_of(&self.model, Way::Up, from, to).nth(before);
+            let expected = records_of(&self.model, Direction::Up, from, to).nth(before);
             assert_eq!(found, expected, "{}: after {before} from {from:?} to {to:?}", self.at());
         }
-        for way in [Way::Up, Way::Back] {
+        for way in [Direction::Up, Direction::Back] {
             let mut seen = Vec::new();
             let visited = way.visit(&self.engine, (from, to), &mut |key, value| {
                 seen.push((key.to_vec(), value.to_bytes()));
