@@ -14,7 +14,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 pub use self::cluster::Cluster;
 pub use self::operation::{Done, Operation, RequestError, Response};
-use crate::{Login, Nodes, Visit, advice};
+use crate::{Attempt, Login, Nodes, advice};
 
 /// The default request timeout. A membership change needs a committed entry, and may wait for an
 /// election.
@@ -85,10 +85,10 @@ impl Server {
             let server = Self { addr: addr.to_owned(), login: login.clone() };
             let asked = server.exchange(env, "GET /readyz", &Value::Null);
             match tokio::time::timeout(ONE_OF_SEVERAL, asked).await {
-                Ok(Ok(answer)) if answer.status == 200 => Visit::Done(server),
-                Ok(Ok(_)) => Visit::Weak(server),
-                Ok(Err(text)) => Visit::Failed(format!("{addr}: {text}")),
-                Err(_) => Visit::Failed(format!("{addr}: the request timed out")),
+                Ok(Ok(answer)) if answer.status == 200 => Attempt::Done(server),
+                Ok(Ok(_)) => Attempt::Weak(server),
+                Ok(Err(text)) => Attempt::Failed(format!("{addr}: {text}")),
+                Err(_) => Attempt::Failed(format!("{addr}: the request timed out")),
             }
         };
         Nodes::new(addrs.to_vec()).on_any(visit).await

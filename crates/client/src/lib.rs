@@ -17,5 +17,5 @@ pub mod report;
 pub mod shown;
 
 pub use login::Login;
-pub use nodes::{Nodes, Visit};
+pub use nodes::{Attempt, Nodes};
 pub use quorate_cluster::content;

@@ -28,7 +28,7 @@ pub struct Members {
 
 /// The result of querying one member.
 #[derive(Clone, Debug)]
-pub struct Asked {
+pub struct QueryResult {
     /// The member's name.
     pub id: String,
     /// The member's advertised address.
@@ -93,13 +93,13 @@ impl Members {
     }
 
     /// Sends `commands` once to each member. The results are sorted by member name.
-    pub async fn ask(&mut self, commands: &[&[&str]]) -> Vec<Asked> {
+    pub async fn ask(&mut self, commands: &[&[&str]]) -> Vec<QueryResult> {
         let Self { env, login, report, all } = self;
         let way_in = WayIn { env, login: login.as_ref(), cluster: &report.cluster };
         let asking = all.iter_mut().map(|(member, opened)| {
             Box::pin(async move {
                 let answer = way_in.ask(member, opened, commands).await;
-                Asked { id: member.id.clone(), addr: member.addr.clone(), answer }
+                QueryResult { id: member.id.clone(), addr: member.addr.clone(), answer }
             })
         });
         let (mut asking, mut answers) = (Vec::from_iter(asking), Vec::new());

@@ -7,7 +7,7 @@ use std::task::{Context, Poll, Waker};
 
 /// The result of trying one node.
 #[derive(Debug)]
-pub enum Visit<T> {
+pub enum Attempt<T> {
     /// The final result. No other node is tried.
     Done(T),
     /// The node responded, but has no majority. This result is used if no other node does better.
@@ -16,7 +16,7 @@ pub enum Visit<T> {
     Failed(String),
 }
 
-impl<T> From<Result<T, String>> for Visit<T> {
+impl<T> From<Result<T, String>> for Attempt<T> {
     fn from(result: Result<T, String>) -> Self {
         result.map_or_else(Self::Failed, Self::Done)
     }
@@ -76,15 +76,15 @@ impl Nodes {
     /// No node responded. The error text contains the reason for each node.
     pub async fn on_any<T>(
         &self,
-        mut visit: impl AsyncFnMut(&str) -> Visit<T>,
+        mut visit: impl AsyncFnMut(&str) -> Attempt<T>,
     ) -> Result<T, String> {
         let (mut weak, mut failures) = (None, Vec::new());
         for _ in &self.addrs {
             let changes = self.changes();
             match visit(self.after(changes)).await {
-                Visit::Done(answer) => return Ok(answer),
-                Visit::Weak(answer) => weak = weak.or(Some(answer)),
-                Visit::Failed(why) => failures.push(why),
+                Attempt::Done(answer) => return Ok(answer),
+                Attempt::Weak(answer) => weak = weak.or(Some(answer)),
+                Attempt::Failed(why) => failures.push(why),
             }
             self.leave(changes);
         }
@@ -95,7 +95,10 @@ impl Nodes {
     ///
     /// # Errors
     /// No node responded.
-    pub fn on_any_blocking<T>(&self, mut visit: impl FnMut(&str) -> Visit<T>) -> Result<T, String> {
+    pub fn on_any_blocking<T>(
+        &self,
+        mut visit: impl FnMut(&str) -> Attempt<T>,
+    ) -> Result<T, String> {
         let visits = pin!(self.on_any(async |addr| visit(addr)));
         match visits.poll(&mut Context::from_waker(Waker::noop())) {
             Poll::Ready(result) => result,
@@ -116,9 +119,9 @@ mod tests {
     /// are down.
     fn ask(nodes: &Nodes, done: &str, weak: &str) -> Result<String, String> {
         nodes.on_any_blocking(|addr| match addr.to_owned() {
-            addr if done.contains(&addr) => Visit::Done(addr),
-            addr if weak.contains(&addr) => Visit::Weak(addr),
-            addr => Visit::Failed(addr),
+            addr if done.contains(&addr) => Attempt::Done(addr),
+            addr if weak.contains(&addr) => Attempt::Weak(addr),
+            addr => Attempt::Failed(addr),
         })
     }
 

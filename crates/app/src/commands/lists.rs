@@ -18,7 +18,7 @@ pub(crate) mod slowlog;
 use std::collections::BTreeMap;
 use std::io::Write;
 
-use quorate_client::members::{Asked, Members};
+use quorate_client::members::{Members, QueryResult};
 use quorate_client::redis::unexpected;
 use quorate_client::shown;
 use quorate_resp::Value;
@@ -80,11 +80,11 @@ impl List {
     /// Collects the members' rows. `read` converts a member's name and replies to rows, or returns
     /// the reply that it can't parse.
     fn of(
-        all: Vec<Asked>,
+        all: Vec<QueryResult>,
         read: impl for<'a> Fn(&str, &'a [Value]) -> Result<Vec<Row>, &'a Value>,
     ) -> Result<Self, Failure> {
         let (count, mut list) = (all.len(), Self { rows: Vec::new(), unanswered: Vec::new() });
-        for Asked { id, answer, .. } in all {
+        for QueryResult { id, answer, .. } in all {
             let rows = answer.and_then(|answer| {
                 read(&id, &answer.replies).map_err(|reply| unexpected(reply).to_string())
             });

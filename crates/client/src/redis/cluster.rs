@@ -6,7 +6,7 @@ use quorate_resp::Value;
 
 use super::connection::{Connection, Endpoint, encoded, is_temporary};
 use crate::halt::{Halt, Outcome};
-use crate::{Nodes, Visit, shown};
+use crate::{Attempt, Nodes, shown};
 
 /// A function that prepares each new connection, and returns the addresses of any other nodes that
 /// it discovers.
@@ -105,9 +105,9 @@ impl Cluster {
         let done = nodes.on_any_blocking(|addr| match link.work((addr, *db), &mut work) {
             Err(halt) if passes_on(&halt) => {
                 link.connection = None;
-                Visit::Failed(halt.to_string())
+                Attempt::Failed(halt.to_string())
             }
-            done => Visit::Done(done),
+            done => Attempt::Done(done),
         });
         for addr in link.learned.drain(..) {
             if nodes.addrs().len() < 2 * MEMBERS_MAX {

@@ -2,7 +2,7 @@
 //! version, memory usage and free disk space.
 
 use quorate_api::size;
-use quorate_client::members::{Answer, Asked, Members};
+use quorate_client::members::{Answer, Members, QueryResult};
 use quorate_client::redis::connection::{Info, text};
 use quorate_client::report::Report;
 
@@ -38,7 +38,7 @@ pub(crate) async fn ask(members: &mut Members, only: Option<&str>) -> Result<Vec
         let engine = info.get("engine").unwrap_or("-").to_owned();
         SelfReport { report, engine, disk_free_bytes: info.number("disk_free_bytes") }
     };
-    let row = |Asked { id, addr, answer }| Row { id, addr, own: answer.map(own) };
+    let row = |QueryResult { id, addr, answer }| Row { id, addr, own: answer.map(own) };
     Ok(members.ask(&[&["INFO", "memory", "metrics"]]).await.into_iter().map(row).collect())
 }
 

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use quorate_client::members::{Asked, Members};
+use quorate_client::members::{Members, QueryResult};
 use quorate_client::redis::unexpected;
 use quorate_env::real::Executor;
 use quorate_resp::Value;
@@ -33,7 +33,7 @@ pub(super) fn on_all_members(layers: &Layers, name: &str) -> Result<(), Failure>
 }
 
 /// Returns the member's name and error, unless the member replied with a count.
-fn failure_of(Asked { id, answer, .. }: Asked) -> Option<(String, String)> {
+fn failure_of(QueryResult { id, answer, .. }: QueryResult) -> Option<(String, String)> {
     match answer {
         Ok(answer) => {
             let reply = answer.replies.iter().find(|reply| !matches!(reply, Value::Int(_)))?;
