@@ -102,7 +102,7 @@ impl Layouts {
 
 /// The traffic that all nodes have observed during one watch.
 #[derive(Debug)]
-pub struct Watched {
+pub struct ObservedTraffic {
     labels: labels::Labels,
     duration: Duration,
     summary: Summary,
@@ -110,7 +110,7 @@ pub struct Watched {
     pub unwatched: BTreeMap<String, String>,
 }
 
-impl Watched {
+impl ObservedTraffic {
     /// Starts the result of a watch that lasts for `duration`.
     pub fn new(layouts: &Layouts, duration: Duration) -> Self {
         let labels = layouts.0.labels();

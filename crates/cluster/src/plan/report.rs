@@ -3,14 +3,14 @@
 use quorate_api::duration;
 use quorate_api::prefix::Prefix;
 
-use super::Watched;
+use super::ObservedTraffic;
 use super::proposals::{GROUPS_MAX, Group};
 use super::summary::{ClientInfo, Example};
 use crate::NEVER_MERGED;
 use crate::documents::plan::{self, BrokenRequest, Client, Plan, Unwatched};
 use crate::documents::prefix::Prefixes;
 
-pub(super) fn plan(watched: &Watched, groups: &[Group]) -> Plan {
+pub(super) fn plan(watched: &ObservedTraffic, groups: &[Group]) -> Plan {
     let broken = Vec::from_iter(watched.summary.broken_requests().iter().map(broken_request));
     let is_safe = broken.is_empty() && watched.unwatched.is_empty();
     let group = |group: &Group| plan::Group {
@@ -46,7 +46,7 @@ fn broken_request(example: &Example) -> BrokenRequest {
     }
 }
 
-fn warnings(watched: &Watched, groups: &[Group]) -> Vec<String> {
+fn warnings(watched: &ObservedTraffic, groups: &[Group]) -> Vec<String> {
     let summary = &watched.summary;
     let mut all = Vec::new();
     if summary.rows.is_empty() {

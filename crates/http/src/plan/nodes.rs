@@ -16,7 +16,7 @@ use axum::response::Response;
 use quorate_api::traffic::{OBSERVERS_MAX, Observed, Observer};
 use quorate_api::{CommandId, Status};
 use quorate_cluster::plan::{
-    EncodedTables, Layouts, Recorder, Summary, Visibility, WATCH_MAX, Watched,
+    EncodedTables, Layouts, ObservedTraffic, Recorder, Summary, Visibility, WATCH_MAX,
 };
 use quorate_env::Env;
 use serde::{Deserialize, Serialize};
@@ -157,7 +157,7 @@ impl Broadcast {
     }
 
     /// Sends the message to the members `names`, and adds the results to `watched`.
-    async fn send_to_all(&self, names: &[String], watched: &mut Watched) {
+    async fn send_to_all(&self, names: &[String], watched: &mut ObservedTraffic) {
         for chunk in names.chunks(CONCURRENT_MAX) {
             let mut pending = Vec::from_iter(chunk.iter().map(|it| (it, Box::pin(self.send(it)))));
             poll_fn(|cx| {
@@ -186,7 +186,7 @@ pub(super) fn watch(
     status: &Status,
     layouts: &Layouts,
     duration: Duration,
-) -> Result<oneshot::Receiver<Watched>, Problem> {
+) -> Result<oneshot::Receiver<ObservedTraffic>, Problem> {
     let env = env_of(client)?;
     head.uri = Uri::from_static(PATH);
     let broadcast = |message: Message| -> Result<Broadcast, Problem> {
@@ -205,7 +205,7 @@ pub(super) fn watch(
     let finish = broadcast(Message::Finish { id })?;
     let mut names = Vec::from_iter(status.members.iter().map(|member| member.id.clone()));
     let clock = Arc::clone(&env.clock);
-    let mut watched = Watched::new(layouts, duration);
+    let mut watched = ObservedTraffic::new(layouts, duration);
     let (mut sender, receiver) = oneshot::channel();
     env.tasks.spawn(Box::pin(async move {
         start.send_to_all(&names, &mut watched).await;
