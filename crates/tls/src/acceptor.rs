@@ -17,13 +17,13 @@ use crate::user::UserField;
 use crate::watched::Watched;
 
 /// The configuration for clients, and the certificates in it.
-type Served = (Arc<ServerConfig>, Vec<Certificate>);
+type ServerIdentity = (Arc<ServerConfig>, Vec<Certificate>);
 
 /// Accepts TLS connections of clients. Clones share the same certificates.
 #[derive(Clone)]
 pub struct Acceptor {
     /// The current configuration. Each handshake locks it briefly, but commands never do.
-    current: Shared<Served>,
+    current: Shared<ServerIdentity>,
     handshakes: Handshakes,
     user: Option<UserField>,
     clock: Arc<dyn Clock>,

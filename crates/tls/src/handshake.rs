@@ -45,7 +45,7 @@ async fn result<T>(outcome: oneshot::Receiver<T>) -> T {
 
 /// Whether a job is the first step of a handshake or a later step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Turn {
+pub(crate) enum HandshakePhase {
     First,
     Later,
 }
@@ -72,7 +72,7 @@ impl Handshakes {
     /// never runs.
     pub(crate) async fn run<T: Send + 'static>(
         &self,
-        turn: Turn,
+        turn: HandshakePhase,
         job: impl FnOnce() -> T + Send + 'static,
     ) -> T {
         let (back, outcome) = oneshot::channel();
@@ -81,7 +81,7 @@ impl Handshakes {
                 drop(back.send(job()));
             }
         });
-        let queue = if turn == Turn::First { &self.0.first } else { &self.0.later };
+        let queue = if turn == HandshakePhase::First { &self.0.first } else { &self.0.later };
         locked(queue).push_back(job);
         // Use a weak reference, so that the worker does not keep itself alive.
         let waiting = Arc::downgrade(&self.0);
@@ -114,7 +114,7 @@ pub(crate) async fn shake(
     let (mut tls, mut wire) = (Box::new(tls.into()), Wire::new(stream));
     // A client sends the first message.
     poll_fn(|cx| wire.poll_send(cx, &mut tls)).await?;
-    let mut turn = Turn::First;
+    let mut turn = HandshakePhase::First;
     while tls.is_handshaking() {
         if poll_fn(|cx| wire.poll_receive(cx, &mut tls)).await? == 0 {
             return Err(io::ErrorKind::UnexpectedEof.into());
@@ -125,7 +125,7 @@ pub(crate) async fn shake(
                 (tls, outcome)
             })
             .await;
-        (tls, turn) = (back, Turn::Later);
+        (tls, turn) = (back, HandshakePhase::Later);
         // This also sends the reason for a failed handshake to the other side.
         let sent = poll_fn(|cx| wire.poll_send(cx, &mut tls)).await;
         outcome.map_err(failed)?;
@@ -152,7 +152,7 @@ mod tests {
             let handshakes = Handshakes::new(env.tasks.lane("handshakes"));
             let (open, closed) = std::sync::mpsc::channel::<()>();
             let order = Rc::new(RefCell::new(Vec::new()));
-            let start = |name: &'static str, turn: Turn, job: Job| {
+            let start = |name: &'static str, turn: HandshakePhase, job: Job| {
                 let (handshakes, order) = (handshakes.clone(), Rc::clone(&order));
                 env.tasks.spawn(Box::pin(async move {
                     handshakes.run(turn, job).await;
@@ -165,19 +165,19 @@ mod tests {
                 is_busy.send(()).unwrap();
                 assert!(closed.recv().is_err());
             };
-            start("busy", Turn::First, Box::new(job));
+            start("busy", HandshakePhase::First, Box::new(job));
             while busy.try_recv().is_err() {
                 env.clock.sleep(std::time::Duration::from_millis(1)).await;
             }
             for name in ["new", "newer"] {
-                start(name, Turn::First, Box::new(|| ()));
+                start(name, HandshakePhase::First, Box::new(|| ()));
             }
-            start("begun", Turn::Later, Box::new(|| ()));
+            start("begun", HandshakePhase::Later, Box::new(|| ()));
             quorate_env::tasks::yield_now().await;
             {
                 // This job's caller is cancelled, so the job must not run.
                 let mut abandoned =
-                    pin!(handshakes.run(Turn::Later, || -> () { panic!("it ran") }));
+                    pin!(handshakes.run(HandshakePhase::Later, || -> () { panic!("it ran") }));
                 let polled = poll_fn(|cx| Poll::Ready(abandoned.as_mut().poll(cx).is_pending()));
                 assert!(polled.await);
             }

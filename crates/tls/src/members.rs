@@ -27,7 +27,7 @@ use rustls::{ClientConfig, ServerConfig};
 
 use crate::error::TlsError;
 use crate::files::{certificate, provider, read_trust};
-use crate::handshake::{Finished, Handshakes, Shared, Turn, locked, shake, shared};
+use crate::handshake::{Finished, HandshakePhase, Handshakes, Shared, locked, shake, shared};
 use crate::pair::Pair;
 use crate::reasons::{explain, failed};
 use crate::stream::TlsStream;
@@ -149,7 +149,8 @@ impl Cipher for Members {
             let name = ServerName::try_from(NAME).map_err(io::Error::other)?;
             // Creating the connection generates keys, so run it on the worker instead of the event
             // loop.
-            let tls = handshakes.run(Turn::First, || ClientConnection::new(config, name)).await;
+            let tls =
+                handshakes.run(HandshakePhase::First, || ClientConnection::new(config, name)).await;
             encrypted(shake(&handshakes, stream, tls.map_err(failed)?).await?)
         })
     }
