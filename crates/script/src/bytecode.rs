@@ -129,7 +129,7 @@ impl Prototype {
 
 /// What a register of the top level holds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Held {
+enum RegisterValue {
     /// Nil, a boolean, a number, a string or a function.
     Constant,
     /// The table `redis`.
@@ -143,32 +143,34 @@ enum Held {
 /// Simulates the top-level code to decide whether the library is stateless. Returns `None` if the
 /// code does something that the analysis does not understand.
 fn is_stateless(top: &Prototype) -> Option<bool> {
-    let mut registers = [Held::Constant; REGISTERS];
+    let mut registers = [RegisterValue::Constant; REGISTERS];
     let mut captured = [None; REGISTERS];
     // For each table: whether it may hold another one.
     let mut is_nested: Vec<bool> = Vec::new();
     let mut code = top.code.iter().copied();
     loop {
         let now = code.next()?;
-        let held = |at: usize| registers.get(at).copied().unwrap_or(Held::Constant);
-        let is_table = |at: usize| matches!(held(at), Held::Table(_));
+        let held = |at: usize| registers.get(at).copied().unwrap_or(RegisterValue::Constant);
+        let is_table = |at: usize| matches!(held(at), RegisterValue::Table(_));
         let result = match now.operation() {
             MOVE => held(now.b()),
-            LOADK | ADD..=CONCAT => Held::Constant,
-            LOADBOOL if now.c() == 0 => Held::Constant,
-            GETGLOBAL => Held::Redis,
+            LOADK | ADD..=CONCAT => RegisterValue::Constant,
+            LOADBOOL if now.c() == 0 => RegisterValue::Constant,
+            GETGLOBAL => RegisterValue::Redis,
             GETTABLE => match held(now.b()) {
-                Held::Table(table) => (!*is_nested.get(table)?).then_some(Held::Constant)?,
-                Held::Redis => Held::OfRedis,
+                RegisterValue::Table(table) => {
+                    (!*is_nested.get(table)?).then_some(RegisterValue::Constant)?
+                }
+                RegisterValue::Redis => RegisterValue::OfRedis,
                 // Indexing a string may yield any string function, such as `gmatch`.
-                Held::OfRedis | Held::Constant => Held::Constant,
+                RegisterValue::OfRedis | RegisterValue::Constant => RegisterValue::Constant,
             },
             NEWTABLE => {
                 is_nested.push(false);
-                Held::Table(is_nested.len() - 1)
+                RegisterValue::Table(is_nested.len() - 1)
             }
             SETTABLE | SETLIST => {
-                let Held::Table(table) = held(now.a()) else { return None };
+                let RegisterValue::Table(table) = held(now.a()) else { return None };
                 *is_nested.get_mut(table)? |= match now.operation() {
                     SETTABLE => is_table(now.b()) || is_table(now.c()),
                     _ if now.b() == 0 || now.c() == 0 => return None,
@@ -177,13 +179,13 @@ fn is_stateless(top: &Prototype) -> Option<bool> {
                 continue;
             }
             LOADNIL => {
-                registers.get_mut(now.a()..=now.b())?.fill(Held::Constant);
+                registers.get_mut(now.a()..=now.b())?.fill(RegisterValue::Constant);
                 continue;
             }
             // The functions of `redis` return nothing here, and no variable is in a register above
             // the called function, so those registers can be reset.
-            CALL | TAILCALL if held(now.a()) == Held::OfRedis => {
-                registers.get_mut(now.a()..)?.fill(Held::Constant);
+            CALL | TAILCALL if held(now.a()) == RegisterValue::OfRedis => {
+                registers.get_mut(now.a()..)?.fill(RegisterValue::Constant);
                 continue;
             }
             CLOSURE => {
@@ -191,7 +193,7 @@ fn is_stateless(top: &Prototype) -> Option<bool> {
                     let most = captured.get_mut(from.b())?;
                     *most = Some(*used).max(*most);
                 }
-                Held::Constant
+                RegisterValue::Constant
             }
             RETURN => break,
             _ => return None,
@@ -200,8 +202,8 @@ fn is_stateless(top: &Prototype) -> Option<bool> {
     }
     // None of the library's functions has run yet, so they see only the last values.
     Some(captured.into_iter().zip(registers).all(|variable| match variable {
-        (Some(Use::Assigns), _) | (Some(Use::Takes), Held::Table(_)) => false,
-        (Some(Use::LooksInto), Held::Table(table)) => is_nested.get(table) == Some(&false),
+        (Some(Use::Assigns), _) | (Some(Use::Takes), RegisterValue::Table(_)) => false,
+        (Some(Use::LooksInto), RegisterValue::Table(table)) => is_nested.get(table) == Some(&false),
         _ => true,
     }))
 }

@@ -11,7 +11,7 @@ use quorate_api::{Reply, command, double};
 use crate::convert::{LuaReply, VALUE_BYTES, error_table, truncated};
 use crate::failure::{Raised, cut};
 use crate::host::{Host, LogLevel};
-use crate::meter::{COPIED_BYTES_PER_STEP, End, Request, VALUE_STEPS, unlimited};
+use crate::meter::{AbortReason, COPIED_BYTES_PER_STEP, Request, VALUE_STEPS, unlimited};
 use crate::run::Run;
 
 /// The size of the buffer that the arguments of several calls share, which avoids one allocation
@@ -101,7 +101,7 @@ impl<'a, H: Host> HostBridge<'a, H> {
         let mut host = self.host.borrow_mut();
         let Some(host) = host.as_mut() else { return };
         if let Err(halt) = (0..times).try_for_each(|_| host.go_on()) {
-            self.run.meter.end.replace(Some(End::Halted(halt)));
+            self.run.meter.end.replace(Some(AbortReason::Halted(halt)));
         }
     }
 

@@ -16,7 +16,7 @@ use crate::calls::HostBridge;
 use crate::convert::{self, Fields, LuaBytes, VALUE_BYTES};
 use crate::failure::{self, NO_MEMORY, TOO_LARGE, TOO_MANY};
 use crate::host::{Halt, Host};
-use crate::meter::{End, HOOK_INSTRUCTIONS, limited};
+use crate::meter::{AbortReason, HOOK_INSTRUCTIONS, limited};
 use crate::run::Run;
 use crate::sandbox::{self, Sandbox};
 use crate::{bounds, sha1_hex, shebang};
@@ -62,13 +62,13 @@ struct Vm {
     /// Compiled scripts, keyed by their whole text so that a hash collision can't mix them up. They
     /// are kept in Lua's registry, because each `Function` would take a slot on the stack that mlua
     /// needs for the arguments of a call.
-    scripts: Cache<Kept>,
-    libraries: Cache<Kept>,
+    scripts: Cache<CachedScript>,
+    libraries: Cache<CachedScript>,
     run: Rc<Run>,
 }
 
 /// A compiled script or library that a VM has cached.
-struct Kept {
+struct CachedScript {
     /// The compiled chunk, or the table of callbacks if this is a stateless library.
     value: RegistryKey,
     /// An approximate upper bound for the size of any of its strings or tables.
@@ -207,7 +207,7 @@ impl<H: Host> Session<'_, H> {
         &mut self,
         body: &[u8],
         host: H,
-        work: impl FnOnce(&mut Vm, &Function) -> Result<T, Failed>,
+        work: impl FnOnce(&mut Vm, &Function) -> Result<T, RunError>,
     ) -> (Result<Result<T, ReplyError>, Halt>, H) {
         self.host.replace(Some(host));
         let outcome = self.interpreter.vm.metered(body, |vm| work(vm, &self.call));
@@ -216,7 +216,7 @@ impl<H: Host> Session<'_, H> {
 }
 
 /// Why a script has no result.
-enum Failed {
+enum RunError {
     /// The error for the client.
     Reply(ReplyError),
     /// The error for the client when a limit was exceeded. It becomes [`Halt::Exceeded`].
@@ -225,7 +225,7 @@ enum Failed {
     Lua(mlua::Error),
 }
 
-impl From<mlua::Error> for Failed {
+impl From<mlua::Error> for RunError {
     fn from(error: mlua::Error) -> Self {
         Self::Lua(error)
     }
@@ -251,11 +251,11 @@ impl Vm {
     fn metered<T>(
         &mut self,
         body: &[u8],
-        work: impl FnOnce(&mut Self) -> Result<T, Failed>,
+        work: impl FnOnce(&mut Self) -> Result<T, RunError>,
     ) -> Result<Result<T, ReplyError>, Halt> {
         self.run.meter.begin(&self.lua, body.len());
         let result = match work(self) {
-            Err(Failed::Lua(error)) => {
+            Err(RunError::Lua(error)) => {
                 Err(self.error(failure::describe(&Value::Error(error.into())), ""))
             }
             result => result,
@@ -263,29 +263,29 @@ impl Vm {
         let end = self.run.meter.end.take();
         self.run.meter.finish(&self.lua);
         match (end, result) {
-            (Some(End::Halted(halt)), _) => Err(halt),
-            (Some(End::OutOfSteps), _) => unreachable!("who sets the limit takes this end"),
-            (Some(End::TooDeep), _) => {
+            (Some(AbortReason::Halted(halt)), _) => Err(halt),
+            (Some(AbortReason::OutOfSteps), _) => unreachable!("who sets the limit takes this end"),
+            (Some(AbortReason::TooDeep), _) => {
                 let line = "ERR stack overflow: the script's calls are nested too deeply. Nothing \
                             was changed.";
                 Err(Halt::Exceeded(ReplyError::from_spelled(line.to_owned())))
             }
             (None, Ok(value)) => Ok(Ok(value)),
-            (None, Err(Failed::Reply(error))) => Ok(Err(error)),
-            (None, Err(Failed::Exceeded(error))) => Err(Halt::Exceeded(error)),
-            (None, Err(Failed::Lua(_))) => unreachable!("it is described above"),
+            (None, Err(RunError::Reply(error))) => Ok(Err(error)),
+            (None, Err(RunError::Exceeded(error))) => Err(Halt::Exceeded(error)),
+            (None, Err(RunError::Lua(_))) => unreachable!("it is described above"),
         }
     }
 
     /// Returns the compiled script from the cache, or compiles and caches it.
-    fn script(&mut self, body: &[u8]) -> Result<Function, Failed> {
+    fn script(&mut self, body: &[u8]) -> Result<Function, RunError> {
         let (lua, meter) = (&self.lua, &self.run.meter);
         meter.charge(lua, START_STEPS + body.len() / COMPARED_BYTES_PER_STEP)?;
         if let Some(script) = self.scripts.get(body) {
             meter.largest_bytes.set(script.largest_bytes);
             return Ok(lua.registry_value(&script.value)?);
         }
-        let (_, text) = shebang::split(body).map_err(Failed::Reply)?;
+        let (_, text) = shebang::split(body).map_err(RunError::Reply)?;
         let before = meter.allocated_bytes.get();
         let script = self.compile(text, "@user_script", "Error compiling script (new function)")?;
         // Exclude the two copies of the text, one whole and one in pieces, which are garbage by
@@ -296,14 +296,14 @@ impl Vm {
         // bound, each instruction would be charged as hundreds.
         meter.largest_bytes.set(bounds::constant_bytes(text));
         let value = lua.create_registry_value(&script)?;
-        let kept = Kept { value, largest_bytes: meter.largest_bytes.get() };
+        let kept = CachedScript { value, largest_bytes: meter.largest_bytes.get() };
         self.scripts.insert(body, kept, code_bytes);
         lua.expire_registry_values();
         Ok(script)
     }
 
     /// Compiles `text` as the chunk `name`. An error begins with `heading`.
-    fn compile(&self, text: &[u8], name: &str, heading: &str) -> Result<Function, Failed> {
+    fn compile(&self, text: &[u8], name: &str, heading: &str) -> Result<Function, RunError> {
         let (lua, meter) = (&self.lua, &self.run.meter);
         let text = meter.string(lua, text)?;
         let compile = || self.sandbox.compile.call((text, name));
@@ -341,7 +341,7 @@ impl Vm {
         [start, script, call]: [&Function; 3],
         keys: impl IntoIterator<Item: AsRef<[u8]>>,
         args: impl IntoIterator<Item: AsRef<[u8]>>,
-    ) -> Result<Reply, Failed> {
+    ) -> Result<Reply, RunError> {
         let (keys, args) = (self.strings(keys)?, self.strings(args)?);
         let (fine, value) = self.sandboxed(|| start.call((script, keys, args, call)))?;
         if fine {
@@ -355,7 +355,7 @@ impl Vm {
     }
 
     /// Builds the client's error from the message `line` and the script location `place`.
-    fn error(&self, mut line: Vec<u8>, place: &str) -> Failed {
+    fn error(&self, mut line: Vec<u8>, place: &str) -> RunError {
         let limits = [NO_MEMORY, TOO_LARGE, TOO_MANY];
         let is_exceeded = limits.iter().any(|limit| line.ends_with(limit.as_bytes()));
         if is_no_memory(&line) {
@@ -371,7 +371,7 @@ impl Vm {
         line.extend_from_slice(place.as_bytes());
         let text = String::from_utf8_lossy(&line).replace(['\r', '\n'], " ");
         let error = ReplyError::from_spelled(text);
-        if is_exceeded { Failed::Exceeded(error) } else { Failed::Reply(error) }
+        if is_exceeded { RunError::Exceeded(error) } else { RunError::Reply(error) }
     }
 
     fn strings(&self, items: impl IntoIterator<Item: AsRef<[u8]>>) -> mlua::Result<Table> {

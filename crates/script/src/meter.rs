@@ -68,7 +68,7 @@ impl Request {
 
 /// Why a script has ended in a way that it can't catch.
 #[derive(Clone, Debug)]
-pub(crate) enum End {
+pub(crate) enum AbortReason {
     Halted(Halt),
     TooDeep,
     OutOfSteps,
@@ -78,7 +78,7 @@ pub(crate) enum End {
 pub(crate) struct Meter {
     /// The Lua function that forwards requests to the host.
     pub(crate) host: RefCell<Option<Function>>,
-    pub(crate) end: RefCell<Option<End>>,
+    pub(crate) end: RefCell<Option<AbortReason>>,
     pub(crate) limit_bytes: Cell<usize>,
     /// The work done since the host was last asked to continue. It carries over to the next script,
     /// so that many short scripts count like one long script.
@@ -137,7 +137,7 @@ impl Meter {
 
     /// Ends the script with the host's reason `halt`, and returns the error that unwinds it.
     pub(crate) fn halt(&self, halt: Halt) -> mlua::Error {
-        self.end.replace(Some(End::Halted(halt)));
+        self.end.replace(Some(AbortReason::Halted(halt)));
         Raised::Halted.into()
     }
 
@@ -265,7 +265,7 @@ impl Meter {
         if let Some(left) = self.steps_left.get() {
             self.steps_left.set(Some(left.saturating_sub(steps)));
             if left < steps {
-                self.end.borrow_mut().get_or_insert(End::OutOfSteps);
+                self.end.borrow_mut().get_or_insert(AbortReason::OutOfSteps);
             }
         }
         let host = self.host.borrow().clone();
@@ -279,7 +279,7 @@ impl Meter {
             self.steps.set(steps.saturating_add(QUESTION_STEPS));
             self.unasked.set(self.unasked.get() + 1);
             if self.unasked.get() >= UNASKED_MAX {
-                self.end.borrow_mut().get_or_insert(End::TooDeep);
+                self.end.borrow_mut().get_or_insert(AbortReason::TooDeep);
             }
         }
         self.unless_ended()

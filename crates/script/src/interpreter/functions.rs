@@ -17,14 +17,14 @@ use quorate_api::functions::{self, Definition, Library};
 use quorate_api::limits::LIBRARIES_BYTES_MAX;
 use quorate_api::{Reply, ReplyError};
 
-use super::{Failed, Kept, START_STEPS, Session, Vm, is_no_memory};
+use super::{CachedScript, RunError, START_STEPS, Session, Vm, is_no_memory};
 use crate::bounds;
 use crate::bytecode::{self, Findings};
 use crate::cache::Cache;
 use crate::failure;
 use crate::host::{Halt, Host};
 use crate::library::{self, Registered};
-use crate::meter::{End, limited};
+use crate::meter::{AbortReason, limited};
 use crate::sandbox::DIGEST_STEPS;
 use crate::sha1_hex;
 use crate::shebang::refusal;
@@ -100,7 +100,7 @@ impl<H: Host> Session<'_, H> {
                 callbacks.raw_get::<Option<Function>>(vm.lua.create_string(callee.name)?)?;
             // The function may be missing: a library can register different functions depending on
             // the version that `redis` reports.
-            let callback = callback.ok_or_else(|| Failed::Reply(functions::not_found()))?;
+            let callback = callback.ok_or_else(|| RunError::Reply(functions::not_found()))?;
             let name = || String::from_utf8_lossy(callee.name).into_owned();
             vm.execute(name, [&vm.sandbox.call, &callback, call], keys, args)
         });
@@ -114,33 +114,33 @@ impl Vm {
         code: &Bytes,
         shared: &CompiledLibraries,
         call: &Function,
-    ) -> Result<Library, Failed> {
-        let (name, _) = library::split(code).map_err(Failed::Reply)?;
+    ) -> Result<Library, RunError> {
+        let (name, _) = library::split(code).map_err(RunError::Reply)?;
         if code.len() > LIBRARIES_BYTES_MAX {
-            return Err(Failed::Reply(refusal(functions::too_large())));
+            return Err(RunError::Reply(refusal(functions::too_large())));
         }
         self.run.meter.charge(&self.lua, START_STEPS + DIGEST_STEPS * code.len())?;
         let sha = sha1_hex(code);
         let compiled = self.compiled(&sha, shared, || Ok(code.clone()))?;
         let functions = self.definitions(&self.chunk(&compiled)?, call)?;
         if functions.is_empty() {
-            return Err(Failed::Reply(refusal("No functions registered".to_owned())));
+            return Err(RunError::Reply(refusal("No functions registered".to_owned())));
         }
         Ok(Library { name, sha, code: code.clone(), functions })
     }
 
     /// Runs the top level and returns the functions that it registers. Fails if it takes more than
     /// `LOAD_STEPS_MAX`.
-    fn definitions(&self, chunk: &Function, call: &Function) -> Result<Vec<Definition>, Failed> {
+    fn definitions(&self, chunk: &Function, call: &Function) -> Result<Vec<Definition>, RunError> {
         let meter = &self.run.meter;
         self.run.registered.replace(Some(Registered::default()));
         meter.steps_left.set(Some(LOAD_STEPS_MAX));
         let ran = self.run_top_level(chunk, call);
         meter.steps_left.set(None);
         let registered = self.run.registered.take().unwrap_or_default();
-        if meter.end.borrow_mut().take_if(|end| matches!(end, End::OutOfSteps)).is_some() {
+        if meter.end.borrow_mut().take_if(|end| matches!(end, AbortReason::OutOfSteps)).is_some() {
             let text = "Error registering functions: ERR FUNCTION LOAD timeout";
-            return Err(Failed::Reply(refusal(text.to_owned())));
+            return Err(RunError::Reply(refusal(text.to_owned())));
         }
         ran.map(|_| registered.into_functions())
     }
@@ -151,7 +151,7 @@ impl Vm {
         callee: Callee<'_>,
         code: impl FnOnce() -> Result<Bytes, Halt>,
         call: &Function,
-    ) -> Result<Table, Failed> {
+    ) -> Result<Table, RunError> {
         let (lua, meter) = (&self.lua, &self.run.meter);
         meter.charge(lua, START_STEPS)?;
         if let Some(kept) = self.libraries.get(callee.sha) {
@@ -169,7 +169,7 @@ impl Vm {
         };
         meter.charge(lua, 0)?;
         let key = lua.create_registry_value(&value)?;
-        let kept = Kept { value: key, largest_bytes: meter.largest_bytes.get() };
+        let kept = CachedScript { value: key, largest_bytes: meter.largest_bytes.get() };
         self.libraries.insert(callee.sha, kept, meter.allocated_bytes.get().wrapping_sub(before));
         lua.expire_registry_values();
         self.callbacks_of(value, call)
@@ -177,7 +177,7 @@ impl Vm {
 
     /// The callbacks of a cached library: the `kept` table itself, or the result of running the
     /// `kept` chunk again.
-    fn callbacks_of(&self, kept: Value, call: &Function) -> Result<Table, Failed> {
+    fn callbacks_of(&self, kept: Value, call: &Function) -> Result<Table, RunError> {
         match kept {
             Value::Table(callbacks) => Ok(callbacks),
             chunk => self.run_top_level(&self.lua.unpack(chunk)?, call),
@@ -190,13 +190,13 @@ impl Vm {
         sha: &[u8],
         shared: &CompiledLibraries,
         code: impl FnOnce() -> Result<Bytes, Halt>,
-    ) -> Result<Arc<Compiled>, Failed> {
+    ) -> Result<Arc<Compiled>, RunError> {
         if let Some(compiled) = shared.lock().get(sha) {
             return Ok(Arc::clone(compiled));
         }
         let (lua, meter) = (&self.lua, &self.run.meter);
         let code = code().map_err(|halt| meter.halt(halt))?;
-        let (_, text) = library::split(&code).map_err(Failed::Reply)?;
+        let (_, text) = library::split(&code).map_err(RunError::Reply)?;
         let before = meter.allocated_bytes.get();
         let chunk = self.compile(text, "@user_function", "Error compiling function")?;
         let most = bounds::bytecode_bytes(text, meter.allocated_bytes.get().wrapping_sub(before));
@@ -224,7 +224,7 @@ impl Vm {
     }
 
     /// Runs the top level of a library, and returns the callbacks that it has registered, by name.
-    fn run_top_level(&self, chunk: &Function, call: &Function) -> Result<Table, Failed> {
+    fn run_top_level(&self, chunk: &Function, call: &Function) -> Result<Table, RunError> {
         let is_load = self.run.registered.borrow().is_some();
         let load = || self.sandbox.load.call((chunk, call, is_load));
         match self.sandboxed(load)? {

@@ -176,7 +176,7 @@ impl<'a> Parser<'a> {
     /// Parses the value that begins with `token`. Enclosing arrays and objects are kept on the
     /// heap, so that deep nesting cannot overflow the thread's stack.
     fn value(&mut self, mut token: (Token, usize)) -> mlua::Result<Value> {
-        let mut around: Vec<Open> = Vec::new();
+        let mut around: Vec<OpenContainer> = Vec::new();
         loop {
             self.run.meter.charge(self.lua, 2 * VALUE_STEPS)?;
             let mut value = match token.0 {
@@ -193,12 +193,12 @@ impl<'a> Parser<'a> {
                         (true, Token::ObjectEnd) | (false, Token::ListEnd) => Value::Table(table),
                         (true, _) => {
                             let key = self.key(token)?;
-                            around.push(Open { table, key: Value::String(key) });
+                            around.push(OpenContainer { table, key: Value::String(key) });
                             token = self.next()?;
                             continue;
                         }
                         (false, _) => {
-                            around.push(Open { table, key: Value::Integer(1) });
+                            around.push(OpenContainer { table, key: Value::Integer(1) });
                             continue;
                         }
                     }
@@ -207,7 +207,9 @@ impl<'a> Parser<'a> {
             };
             // Add the value to its container, and close all containers that end here.
             loop {
-                let Some(Open { table, key }) = around.last_mut() else { return Ok(value) };
+                let Some(OpenContainer { table, key }) = around.last_mut() else {
+                    return Ok(value);
+                };
                 table.raw_set(&*key, value)?;
                 token = self.next()?;
                 match (&*key, &token.0) {
@@ -258,7 +260,7 @@ impl<'a> Parser<'a> {
 }
 
 /// An unfinished array or object, and the key of its next value.
-struct Open {
+struct OpenContainer {
     table: Table,
     key: Value,
 }

@@ -46,7 +46,7 @@ impl Text<'_> {
     /// Encodes `value`. Enclosing arrays and objects are kept on the heap, so that deep nesting
     /// cannot overflow the thread's stack.
     fn whole(&mut self, next: &Function, mut value: Value) -> mlua::Result<()> {
-        let mut around: Vec<Open> = Vec::new();
+        let mut around: Vec<OpenTable> = Vec::new();
         loop {
             // Small tables that contain each other repeatedly can make a huge text.
             if self.out.len() > ENTRY_BYTES_MAX {
@@ -64,13 +64,13 @@ impl Text<'_> {
                     value = inner;
                     break;
                 }
-                self.out.push(if matches!(open, Open::List { .. }) { b']' } else { b'}' });
+                self.out.push(if matches!(open, OpenTable::List { .. }) { b']' } else { b'}' });
                 around.pop();
             }
         }
     }
 
-    fn open(&mut self, table: Table, depth: usize) -> mlua::Result<Open> {
+    fn open(&mut self, table: Table, depth: usize) -> mlua::Result<OpenTable> {
         let depth_max = self.settings.encode_depth_max.min(DEPTH_MAX);
         if depth > usize::try_from(depth_max).unwrap_or(usize::MAX) {
             return Err(Raised::text(
@@ -81,27 +81,27 @@ impl Text<'_> {
         Ok(match self.length(&table)? {
             Some(length) if length > 0 => {
                 self.out.push(b'[');
-                Open::List { table, position: 0, length }
+                OpenTable::List { table, position: 0, length }
             }
             _ => {
                 self.out.push(b'{');
-                Open::Object { table, key: Value::Nil }
+                OpenTable::Object { table, key: Value::Nil }
             }
         })
     }
 
     /// Returns the next value of a table, and writes the separator and key before it.
-    fn next(&mut self, next: &Function, open: &mut Open) -> mlua::Result<Option<Value>> {
+    fn next(&mut self, next: &Function, open: &mut OpenTable) -> mlua::Result<Option<Value>> {
         match open {
-            Open::List { position, length, .. } if position == length => Ok(None),
-            Open::List { table, position, .. } => {
+            OpenTable::List { position, length, .. } if position == length => Ok(None),
+            OpenTable::List { table, position, .. } => {
                 if *position > 0 {
                     self.out.push(b',');
                 }
                 *position += 1;
                 table.raw_get(*position).map(Some)
             }
-            Open::Object { table, key } => {
+            OpenTable::Object { table, key } => {
                 let is_first = key.is_nil();
                 let value;
                 (*key, value) = next.call::<(Value, Value)>((&*table, &*key))?;
@@ -224,7 +224,7 @@ impl Text<'_> {
 }
 
 /// A table whose encoding is in progress.
-enum Open {
+enum OpenTable {
     List {
         table: Table,
         position: u64,
