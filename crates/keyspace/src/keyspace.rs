@@ -37,7 +37,7 @@ use quorate_engine::{Deferral, Engine, EngineError, Found, View};
 pub use self::figures::{Counters, DatabaseFigures};
 pub use self::reads::Read;
 pub use self::versioned::VersionedFigures;
-use crate::context::applying::Applying;
+use crate::context::applying::WriteContext;
 use crate::context::budget::Budget;
 use crate::layout::copies::Copies;
 pub use crate::store::hint::EXPECTED_MAX;
@@ -54,13 +54,13 @@ use crate::system::watch::{self, WatchRef};
 
 /// The log entry that is being applied.
 #[derive(Clone, Copy, Debug)]
-struct Open {
+struct OpenEntry {
     moment: Moment,
     /// The number of commands applied so far.
     position: u64,
 }
 
-impl Open {
+impl OpenEntry {
     fn revision(&self) -> u64 {
         revision(self.moment.index, self.position)
     }
@@ -70,7 +70,7 @@ impl Open {
 #[derive(Debug)]
 pub struct Keyspace {
     pub(crate) store: Store,
-    open: Option<Open>,
+    open: Option<OpenEntry>,
     copies: Copies,
     counts: Arc<Counts>,
     hits: Cell<u64>,
@@ -119,7 +119,7 @@ impl Keyspace {
         // A dry run, or an entry that was rolled back, may have left recorded flushes.
         self.store.changes.flushes.clear();
         let timestamp_ms = moment.timestamp_ms.max(self.timestamp_ms());
-        self.open = Some(Open { moment: Moment { timestamp_ms, ..moment }, position: 0 });
+        self.open = Some(OpenEntry { moment: Moment { timestamp_ms, ..moment }, position: 0 });
     }
 
     /// As [`Keyspace::begin`], but the index may jump ahead. A cluster that is recovered from
@@ -131,7 +131,7 @@ impl Keyspace {
         assert!(self.open.is_none(), "the entry before was not finished");
         assert!(moment.index > self.applied(), "indexes never go back");
         let timestamp_ms = moment.timestamp_ms.max(self.timestamp_ms());
-        self.open = Some(Open { moment: Moment { timestamp_ms, ..moment }, position: 0 });
+        self.open = Some(OpenEntry { moment: Moment { timestamp_ms, ..moment }, position: 0 });
     }
 
     /// Makes it possible to roll back the next entry, and ends its commands with
@@ -169,13 +169,13 @@ impl Keyspace {
     ///
     /// # Panics
     /// Outside of an entry.
-    fn entry(&self) -> Open {
+    fn entry(&self) -> OpenEntry {
         self.open.expect("state changes only between begin and finish")
     }
 
     /// Returns the random seeds of the next writes, if an entry is being applied.
     pub(crate) fn next_seeds(&self) -> impl Iterator<Item = u64> + use<> {
-        self.open.into_iter().flat_map(|Open { moment, position }| {
+        self.open.into_iter().flat_map(|OpenEntry { moment, position }| {
             let positions = position..ENTRY_COMMANDS_MAX as u64;
             positions.map(move |at| chance::seed_of_write(moment.seed, revision(moment.index, at)))
         })
@@ -198,7 +198,7 @@ impl Keyspace {
         let open = self.entry();
         let now_ms = open.moment.timestamp_ms;
         let revision = open.revision();
-        self.open = Some(Open { position: open.position + 1, ..open });
+        self.open = Some(OpenEntry { position: open.position + 1, ..open });
         if let Some(refusal) = refusal(db, spec, args) {
             return Ok(refusal);
         }
@@ -218,7 +218,8 @@ impl Keyspace {
         self.store.changes.revision = revision;
         self.store.system.eviction.note(self.store.system.databases.get(), db, spec, args);
         let (store, copies, seed) = (&mut self.store, &self.copies, open.moment.seed);
-        let mut applying = Applying { store, copies, db, revision, now_ms, name: spec.name, seed };
+        let mut applying =
+            WriteContext { store, copies, db, revision, now_ms, name: spec.name, seed };
         let reply = settle(commands::write(&mut applying, spec.id, args));
         self.store.metered_mut().end_reply(replies);
         self.store.meter().end(before, args)?;
@@ -278,7 +279,7 @@ impl Keyspace {
     /// # Panics
     /// Outside of an entry.
     pub fn last_revision(&self) -> u64 {
-        let Open { moment, position } = self.entry();
+        let OpenEntry { moment, position } = self.entry();
         revision(moment.index, position.saturating_sub(1))
     }
 
@@ -288,7 +289,7 @@ impl Keyspace {
     /// # Panics
     /// Outside of an entry.
     pub fn revisions_since(&self, first: u64) -> std::ops::Range<u64> {
-        let Open { moment, position } = self.entry();
+        let OpenEntry { moment, position } = self.entry();
         let start = revision(moment.index, 0);
         start + first..revision_after(moment.index).min(start + position)
     }

@@ -31,15 +31,15 @@ pub use self::drop_step::DropStep;
 pub use self::indexing::Indexing;
 pub(crate) use self::indexing::{has_work, update};
 pub use self::query::search_timeout;
-use crate::context::applying::Applying;
-use crate::context::reading::Reading;
+use crate::context::applying::WriteContext;
+use crate::context::reading::ReadContext;
 use crate::context::stop::Outcome;
 use crate::layout::search_index::{Index, Indexes, Schema};
 
 /// Parsing a byte of a query costs as much as this many steps of pattern matching.
 const PARSE_STEPS: usize = 4;
 
-pub(crate) fn write(on: &mut Applying<'_>, id: Id, args: Args<'_>) -> Option<Outcome> {
+pub(crate) fn write(on: &mut WriteContext<'_>, id: Id, args: Args<'_>) -> Option<Outcome> {
     match id {
         Id::FtCreate => Some(manage::create(on, args)),
         Id::FtDropindex => Some(manage::drop_index(on, &Request::parse(args))),
@@ -47,7 +47,7 @@ pub(crate) fn write(on: &mut Applying<'_>, id: Id, args: Args<'_>) -> Option<Out
     }
 }
 
-pub(crate) fn read(on: &Reading<'_>, id: Id, args: Args<'_>) -> Option<Outcome> {
+pub(crate) fn read(on: &ReadContext<'_>, id: Id, args: Args<'_>) -> Option<Outcome> {
     // Charge the parsing to the budget first, so that a large query is parsed on a worker thread.
     if let Err(error) = on.budgeted.spend_steps(PARSE_STEPS * (args.len() + args.payload_bytes())) {
         return Some(Err(error.into()));

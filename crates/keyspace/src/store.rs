@@ -30,7 +30,7 @@ use quorate_engine::{Engine, EngineError, Grouping, Reader, Replaced};
 
 use self::system_records::SystemRecords;
 use crate::layout::copies::COPY_BYTES_MAX;
-use crate::layout::record::{Brief, Head, Record};
+use crate::layout::record::{Head, Record, RecordSummary};
 use crate::layout::slot;
 use crate::layout::space::{self, KeyBuf, damaged};
 use crate::layout::system_space::{self, State};
@@ -43,7 +43,7 @@ use crate::store::meter::{Meter, Metered};
 
 /// A user key together with the engine key of its record.
 #[derive(Debug)]
-pub(crate) struct Place<'k> {
+pub(crate) struct KeyLocation<'k> {
     /// The logical database.
     pub(crate) db: u8,
     /// The user's key.
@@ -296,31 +296,37 @@ impl Store {
 
     /// Returns the storage location of the record of `key`.
     #[inline]
-    pub(crate) fn place<'k>(&self, db: u8, key: &'k [u8]) -> Place<'k> {
+    pub(crate) fn place<'k>(&self, db: u8, key: &'k [u8]) -> KeyLocation<'k> {
         let physical = self.system.databases.get().row(db).physical;
-        Place { db, key, physical, meta: space::meta(physical, key) }
+        KeyLocation { db, key, physical, meta: space::meta(physical, key) }
     }
 
     /// The record at `place`, expired or not.
-    pub(crate) fn record(&self, place: &Place<'_>) -> Result<Option<Record<'_>>, EngineError> {
+    pub(crate) fn record(
+        &self,
+        place: &KeyLocation<'_>,
+    ) -> Result<Option<Record<'_>>, EngineError> {
         self.engine.get(place.meta.as_slice())?.map(Record::decode).transpose()
     }
 
     /// Returns the summary that a write needs of the record at `place`, even if the record has
     /// expired.
-    pub(crate) fn brief(&self, place: &Place<'_>) -> Result<Option<Brief>, EngineError> {
+    pub(crate) fn brief(
+        &self,
+        place: &KeyLocation<'_>,
+    ) -> Result<Option<RecordSummary>, EngineError> {
         match self.engine.replaced(place.meta.as_slice())? {
             Replaced::Absent => Ok(None),
-            Replaced::Plain => Ok(Some(Brief::PLAIN)),
-            Replaced::Record(bytes) => Brief::decode(&bytes).map(Some),
+            Replaced::Plain => Ok(Some(RecordSummary::PLAIN)),
+            Replaced::Record(bytes) => RecordSummary::decode(&bytes).map(Some),
         }
     }
 
     /// Writes `new` at `place`, replacing `old`.
     pub(crate) fn write(
         &mut self,
-        place: &Place<'_>,
-        old: Option<&Brief>,
+        place: &KeyLocation<'_>,
+        old: Option<&RecordSummary>,
         new: Record<'_>,
     ) -> Result<(), EngineError> {
         let brief = *new.brief();
@@ -332,8 +338,8 @@ impl Store {
 
     /// Marks the record just put at `place` as plain, if it has no expiry and no records of
     /// elements. The next write can then replace it without reading it.
-    fn mark(&mut self, place: &Place<'_>, new: Brief) {
-        if new == Brief::PLAIN {
+    fn mark(&mut self, place: &KeyLocation<'_>, new: RecordSummary) {
+        if new == RecordSummary::PLAIN {
             self.engine.mark_plain(place.meta.as_slice());
         }
     }
@@ -342,8 +348,8 @@ impl Store {
     /// overwritten in place if it fits.
     pub(crate) fn write_whole(
         &mut self,
-        place: &Place<'_>,
-        old: Option<&Brief>,
+        place: &KeyLocation<'_>,
+        old: Option<&RecordSummary>,
         head: Head,
         value: &[u8],
     ) -> Result<(), EngineError> {
@@ -357,8 +363,8 @@ impl Store {
     #[inline]
     pub(crate) fn write_small(
         &mut self,
-        place: &Place<'_>,
-        old: Option<&Brief>,
+        place: &KeyLocation<'_>,
+        old: Option<&RecordSummary>,
         head: Head,
         encode: impl FnOnce(&mut Vec<u8>),
     ) -> Result<(), EngineError> {
@@ -367,7 +373,7 @@ impl Store {
         head.put(&mut record);
         let payload_at = record.len();
         encode(&mut record);
-        let brief = Brief::of_parts(&head, record.get(payload_at..).unwrap_or_default());
+        let brief = RecordSummary::of_parts(&head, record.get(payload_at..).unwrap_or_default());
         self.make_space(place, old, &brief)?;
         self.digest.put(place.meta.as_slice(), &record);
         let put = self.engine.put_copy(place.meta.as_slice(), &record);
@@ -390,7 +396,11 @@ impl Store {
 
     /// Reports a change of the key at `place` to the listeners and the search indexes.
     #[inline]
-    fn report_change(&mut self, place: &Place<'_>, change: KeyChange) -> Result<(), EngineError> {
+    fn report_change(
+        &mut self,
+        place: &KeyLocation<'_>,
+        change: KeyChange,
+    ) -> Result<(), EngineError> {
         if !self.changes.is_observed() {
             return Ok(());
         }
@@ -402,9 +412,9 @@ impl Store {
     /// only `old` has are left to housekeeping.
     fn make_space(
         &mut self,
-        place: &Place<'_>,
-        old: Option<&Brief>,
-        new: &Brief,
+        place: &KeyLocation<'_>,
+        old: Option<&RecordSummary>,
+        new: &RecordSummary,
     ) -> Result<(), EngineError> {
         self.report_change(place, KeyChange::Written)?;
         if old.is_none() {
@@ -415,10 +425,10 @@ impl Store {
             self.system.databases.change().count(place.db, place.key, index.as_slice(), 1);
             *self.index_changes.get_mut() += 1;
         }
-        self.move_expiry(place, old.and_then(Brief::expire_ms), new.expire_ms())?;
-        let before = old.and_then(Brief::fields_expire_ms);
+        self.move_expiry(place, old.and_then(RecordSummary::expire_ms), new.expire_ms())?;
+        let before = old.and_then(RecordSummary::fields_expire_ms);
         self.move_fields_expiry(place, before, new.fields_expire_ms())?;
-        let object = old.and_then(Brief::object);
+        let object = old.and_then(RecordSummary::object);
         if let Some(object) = object.filter(|object| Some(*object) != new.object()) {
             self.abandon(object)?;
         }
@@ -429,8 +439,8 @@ impl Store {
     /// bucket.
     pub(crate) fn remove(
         &mut self,
-        place: &Place<'_>,
-        old: &Brief,
+        place: &KeyLocation<'_>,
+        old: &RecordSummary,
         elements: Elements,
         tombstone: u64,
     ) -> Result<(), EngineError> {
@@ -440,8 +450,8 @@ impl Store {
 
     fn take_away(
         &mut self,
-        place: &Place<'_>,
-        old: &Brief,
+        place: &KeyLocation<'_>,
+        old: &RecordSummary,
         elements: Elements,
         tombstone: Option<u64>,
     ) -> Result<(), EngineError> {
@@ -466,8 +476,8 @@ impl Store {
     /// the removal.
     pub(crate) fn remove_expired(
         &mut self,
-        place: &Place<'_>,
-        old: &Brief,
+        place: &KeyLocation<'_>,
+        old: &RecordSummary,
         revision: u64,
     ) -> Result<(), EngineError> {
         self.expired += 1;
@@ -478,7 +488,7 @@ impl Store {
 
     fn move_expiry(
         &mut self,
-        place: &Place<'_>,
+        place: &KeyLocation<'_>,
         before: Option<u64>,
         after: Option<u64>,
     ) -> Result<(), EngineError> {
@@ -501,7 +511,7 @@ impl Store {
     /// Moves a hash's entry in the index of field expiry, which holds its earliest deadline.
     fn move_fields_expiry(
         &mut self,
-        place: &Place<'_>,
+        place: &KeyLocation<'_>,
         before: Option<u64>,
         after: Option<u64>,
     ) -> Result<(), EngineError> {

@@ -29,20 +29,20 @@ pub(crate) fn engine() -> Box<dyn Engine> {
 }
 
 /// A test keyspace, with the timestamp of its next entry.
-pub(crate) struct Play {
+pub(crate) struct TestKeyspace {
     pub(crate) keyspace: Keyspace,
     pub(crate) now_ms: u64,
     pub(crate) db: u8,
 }
 
-impl Default for Play {
+impl Default for TestKeyspace {
     fn default() -> Self {
         let keyspace = Keyspace::open(engine()).expect("a fresh keyspace");
         Self { keyspace, now_ms: START_MS, db: 0 }
     }
 }
 
-impl Play {
+impl TestKeyspace {
     /// A fresh keyspace of a cluster in this format. The default is format 1.
     pub(crate) fn in_format(format: u8) -> Self {
         let mut play = Self::default();
@@ -106,7 +106,7 @@ impl Play {
         reply
     }
 
-    /// As [`Play::run`], with the reply as text.
+    /// As [`TestKeyspace::run`], with the reply as text.
     pub(crate) fn say(&mut self, line: &str) -> String {
         if let Some(db) = line.strip_prefix("SELECT ") {
             self.db = db.parse().expect("a database");
@@ -134,11 +134,11 @@ impl Play {
 /// Executes command lines on a new keyspace and compares the replies. Then checks all records, and
 /// that a snapshot of them can be restored.
 pub(crate) fn play(lines: &[(&str, &str)]) {
-    play_on(Play::default(), lines);
+    play_on(TestKeyspace::default(), lines);
 }
 
 /// Like `play`, but uses the keyspace of the given `play`.
-pub(crate) fn play_on(mut play: Play, lines: &[(&str, &str)]) {
+pub(crate) fn play_on(mut play: TestKeyspace, lines: &[(&str, &str)]) {
     println!("~ fresh");
     for (line, expected) in lines {
         let reply = play.say(line);
@@ -151,7 +151,7 @@ pub(crate) fn play_on(mut play: Play, lines: &[(&str, &str)]) {
     restore.feed(&stream).expect("fed");
     let restored = restore.finish().expect("restored");
     assert_eq!(restored.digest(), play.keyspace.digest());
-    let again = Play { keyspace: restored, ..Play::default() };
+    let again = TestKeyspace { keyspace: restored, ..TestKeyspace::default() };
     assert_eq!(again.snapshot(), stream);
 }
 

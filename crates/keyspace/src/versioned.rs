@@ -27,8 +27,8 @@ use self::view::View;
 pub(crate) use self::waiting::AwaitedChanges;
 pub use self::waiting::VERSIONED_KEYS;
 use self::writer::Writer;
-use crate::context::applying::Applying;
-use crate::context::reading::Reading;
+use crate::context::applying::WriteContext;
+use crate::context::reading::ReadContext;
 use crate::context::stop::{Outcome, Stop};
 use crate::layout::system_space::cluster_format;
 use crate::layout::versioned_state::State;
@@ -42,7 +42,7 @@ impl From<Refusal> for Stop {
 }
 
 /// Executes a write of versioned keys; `None` for any other command.
-pub(crate) fn write(on: &mut Applying<'_>, id: Id, args: Args<'_>) -> Option<Outcome> {
+pub(crate) fn write(on: &mut WriteContext<'_>, id: Id, args: Args<'_>) -> Option<Outcome> {
     let command: fn(&mut Writer<'_>, Args<'_>) -> Outcome = match id {
         Id::VkvPut => |writer, args| txn::put(writer, &parse::put(args)?),
         Id::VkvDel => |writer, args| txn::delete(writer, &parse::delete(args)?),
@@ -87,7 +87,7 @@ pub(crate) fn write(on: &mut Applying<'_>, id: Id, args: Args<'_>) -> Option<Out
 }
 
 /// Executes a read of versioned keys; `None` for any other command.
-pub(crate) fn read(on: &Reading<'_>, id: Id, args: Args<'_>) -> Option<Outcome> {
+pub(crate) fn read(on: &ReadContext<'_>, id: Id, args: Args<'_>) -> Option<Outcome> {
     let command: &dyn Fn(&View<'_>) -> Outcome = match id {
         Id::VkvRange => &|view| Ok(range::read(view, &parse::range(args)?)?.into_reply()),
         Id::VkvTxn | Id::VkvTxnRo => &|view| {

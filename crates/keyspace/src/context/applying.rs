@@ -8,14 +8,14 @@ use quorate_engine::EngineError;
 
 use crate::context::stop::Stop;
 use crate::layout::copies::Copies;
-use crate::layout::record::{Brief, Encoding, Head, Record};
+use crate::layout::record::{Encoding, Head, Record, RecordSummary};
 use crate::store::chance;
 use crate::store::event::Event;
-use crate::store::{Elements, Place, Store};
+use crate::store::{Elements, KeyLocation, Store};
 
 /// The context of a write command.
 #[derive(Debug)]
-pub(crate) struct Applying<'a> {
+pub(crate) struct WriteContext<'a> {
     /// The store that the command reads and modifies.
     pub(crate) store: &'a mut Store,
     /// The buffer into which small parts of the reply are copied.
@@ -42,28 +42,28 @@ pub(crate) enum Lifetime {
     Until(u64),
 }
 
-impl Applying<'_> {
+impl WriteContext<'_> {
     /// Returns the command's random number, which is the same in every call and on every replica.
     pub(crate) fn random(&self) -> u64 {
         chance::seed_of_write(self.seed, self.revision)
     }
 
     /// The time against which deadlines are checked: a deadline at or before it has expired. It is
-    /// [`Applying::now_ms`], unless an import has suspended expiry.
+    /// [`WriteContext::now_ms`], unless an import has suspended expiry.
     #[inline]
     pub(crate) fn expiry_clock(&self) -> u64 {
         self.store.system.databases.get().expiry_clock(self.now_ms)
     }
 
     /// Returns the storage location of `key` in the command's database.
-    pub(crate) fn place<'k>(&self, key: &'k [u8]) -> Place<'k> {
+    pub(crate) fn place<'k>(&self, key: &'k [u8]) -> KeyLocation<'k> {
         self.store.place(self.db, key)
     }
 
     /// Returns the record at `place`. Removes an expired record and returns `None` for it.
     pub(crate) fn find(
         &mut self,
-        place: &Place<'_>,
+        place: &KeyLocation<'_>,
     ) -> Result<Option<Record<'static>>, EngineError> {
         match self.store.record(place)?.map(Record::into_owned) {
             Some(record) if record.expired_at(self.expiry_clock()) => {
@@ -75,14 +75,14 @@ impl Applying<'_> {
     }
 
     /// Calls `take` on the record of the collection at `place`, which must be of this `kind`, and
-    /// returns the result. Unlike [`Applying::find`], this does not copy the record.
+    /// returns the result. Unlike [`WriteContext::find`], this does not copy the record.
     #[inline]
     pub(crate) fn find_collection<T>(
         &mut self,
-        place: &Place<'_>,
+        place: &KeyLocation<'_>,
         kind: Kind,
         take: impl FnOnce(&Record<'_>) -> Result<T, EngineError>,
-    ) -> Result<Option<(Brief, Head, T)>, Stop> {
+    ) -> Result<Option<(RecordSummary, Head, T)>, Stop> {
         let Some(record) = self.store.record(place)? else { return Ok(None) };
         let brief = *record.brief();
         if brief.expired_at(self.expiry_clock()) {
@@ -96,8 +96,11 @@ impl Applying<'_> {
         Ok(Some((brief, *record.head(), take(&record)?)))
     }
 
-    /// As [`Applying::find`], for a command that does not need the payload.
-    pub(crate) fn find_brief(&mut self, place: &Place<'_>) -> Result<Option<Brief>, EngineError> {
+    /// As [`WriteContext::find`], for a command that does not need the payload.
+    pub(crate) fn find_brief(
+        &mut self,
+        place: &KeyLocation<'_>,
+    ) -> Result<Option<RecordSummary>, EngineError> {
         match self.store.brief(place)? {
             Some(brief) if brief.expired_at(self.expiry_clock()) => {
                 self.find_revision(place).map(|found| found.map(|(brief, _)| brief))
@@ -106,11 +109,11 @@ impl Applying<'_> {
         }
     }
 
-    /// As [`Applying::find_brief`], with the record's revision.
+    /// As [`WriteContext::find_brief`], with the record's revision.
     pub(crate) fn find_revision(
         &mut self,
-        place: &Place<'_>,
-    ) -> Result<Option<(Brief, u64)>, EngineError> {
+        place: &KeyLocation<'_>,
+    ) -> Result<Option<(RecordSummary, u64)>, EngineError> {
         let found = self.store.record(place)?.map(|record| (*record.brief(), record.revision()));
         match found {
             Some((brief, revision)) if brief.expired_at(self.expiry_clock()) => {
@@ -124,7 +127,7 @@ impl Applying<'_> {
     /// The record at `place` if it is a string; the WRONGTYPE error if it is something else.
     pub(crate) fn find_string(
         &mut self,
-        place: &Place<'_>,
+        place: &KeyLocation<'_>,
     ) -> Result<Option<Record<'static>>, Stop> {
         match self.find(place)? {
             Some(record) if record.kind() != Kind::String => {
@@ -138,8 +141,8 @@ impl Applying<'_> {
     /// removes `old`.
     pub(crate) fn write(
         &mut self,
-        place: &Place<'_>,
-        old: Option<&Brief>,
+        place: &KeyLocation<'_>,
+        old: Option<&RecordSummary>,
         record: Record<'_>,
     ) -> Result<(), EngineError> {
         if !record.expired_at(self.expiry_clock()) {
@@ -152,12 +155,12 @@ impl Applying<'_> {
     /// has passed. Emits the event `expire`, `persist` or `del`.
     pub(crate) fn set_expiry(
         &mut self,
-        place: &Place<'_>,
+        place: &KeyLocation<'_>,
         old: Record<'static>,
         expire_ms: Option<u64>,
     ) -> Result<(), EngineError> {
         let head = Head { expire_ms, revision: self.revision, ..*old.head() };
-        if Brief::of_whole(head).expired_at(self.expiry_clock()) {
+        if RecordSummary::of_whole(head).expired_at(self.expiry_clock()) {
             return self.remove(place, old.brief());
         }
         if self.store.can_replace_head(&old, &head) {
@@ -169,19 +172,19 @@ impl Applying<'_> {
         Ok(())
     }
 
-    /// As [`Applying::write_string`], with the events of SET. A key that merely keeps its expiry
-    /// gets no `expire`.
+    /// As [`WriteContext::write_string`], with the events of SET. A key that merely keeps its
+    /// expiry gets no `expire`.
     #[inline]
     pub(crate) fn set_string(
         &mut self,
-        place: &Place<'_>,
-        old: Option<&Brief>,
+        place: &KeyLocation<'_>,
+        old: Option<&RecordSummary>,
         expiry: Lifetime,
         value: &[u8],
     ) -> Result<(), EngineError> {
         let expire_ms = match expiry {
             Lifetime::Endless => None,
-            Lifetime::Kept => old.and_then(Brief::expire_ms),
+            Lifetime::Kept => old.and_then(RecordSummary::expire_ms),
             Lifetime::Until(expire_ms) => Some(expire_ms),
         };
         if !self.store.tells_any() || expire_ms.is_some_and(|time| time <= self.expiry_clock()) {
@@ -199,23 +202,23 @@ impl Applying<'_> {
     /// Puts a string at `place`, and replaces `old`.
     pub(crate) fn write_string(
         &mut self,
-        place: &Place<'_>,
-        old: Option<&Brief>,
+        place: &KeyLocation<'_>,
+        old: Option<&RecordSummary>,
         expire_ms: Option<u64>,
         value: &[u8],
     ) -> Result<(), EngineError> {
         self.write_string_as(place, old, self.string_head(Encoding::Auto, expire_ms), value)
     }
 
-    /// As [`Applying::write_string`], but with the given record header.
+    /// As [`WriteContext::write_string`], but with the given record header.
     pub(crate) fn write_string_as(
         &mut self,
-        place: &Place<'_>,
-        old: Option<&Brief>,
+        place: &KeyLocation<'_>,
+        old: Option<&RecordSummary>,
         head: Head,
         value: &[u8],
     ) -> Result<(), EngineError> {
-        if Brief::of_whole(head).expired_at(self.expiry_clock()) {
+        if RecordSummary::of_whole(head).expired_at(self.expiry_clock()) {
             return old.map_or(Ok(()), |old| self.remove(place, old));
         }
         let head = self.store.head_for(head, value.len());
@@ -228,7 +231,11 @@ impl Applying<'_> {
     }
 
     /// Removes `old` from `place`, with the event `del`.
-    pub(crate) fn remove(&mut self, place: &Place<'_>, old: &Brief) -> Result<(), EngineError> {
+    pub(crate) fn remove(
+        &mut self,
+        place: &KeyLocation<'_>,
+        old: &RecordSummary,
+    ) -> Result<(), EngineError> {
         self.notify(place, Event::DEL);
         self.store.remove(place, old, Elements::Drop, self.revision)
     }

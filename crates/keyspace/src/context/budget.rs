@@ -322,7 +322,7 @@ mod tests {
 
     use super::*;
     use crate::keyspace::{Keyspace, Read};
-    use crate::testing::Play;
+    use crate::testing::TestKeyspace;
 
     fn read(keyspace: &Keyspace, budget: &Budget, words: &[&str]) -> Result<Read, EngineError> {
         let args = OwnedArgs::new(words);
@@ -332,7 +332,7 @@ mod tests {
 
     #[test]
     fn a_read_stops_when_it_exceeds_its_budget_and_a_small_read_never_does() {
-        let mut play = Play::default();
+        let mut play = TestKeyspace::default();
         let names: Vec<String> = (0..300).map(|n| format!("k{n}")).collect();
         for name in &names {
             play.run(&format!("SET {name} v"));
@@ -362,7 +362,7 @@ mod tests {
 
     #[test]
     fn matching_long_names_with_a_long_pattern_counts_as_many_records() {
-        let mut play = Play::default();
+        let mut play = TestKeyspace::default();
         let (name, long) = ("a".repeat(20_000), format!("*{}b", "a".repeat(10_000)));
         play.run(&format!("SET {name} v"));
         play.run(&format!("SADD s {name}"));
@@ -377,7 +377,7 @@ mod tests {
 
     #[test]
     fn a_read_of_a_whole_collection_ends_when_its_reply_has_no_memory_left() {
-        let mut play = Play::default();
+        let mut play = TestKeyspace::default();
         for n in 0..300 {
             let text = format!("{n:01000}");
             for write in ["RPUSH l #", "SADD s #", "ZADD z 1 #", "XADD x * f #", "SET # v"] {
@@ -413,7 +413,7 @@ mod tests {
 
     #[test]
     fn large_values_count_as_many_records() {
-        let mut play = Play::default();
+        let mut play = TestKeyspace::default();
         for name in ["a", "b", "c"] {
             play.run(&format!("SET {name} {}", "v".repeat(10 * 2048)));
         }

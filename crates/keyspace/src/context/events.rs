@@ -1,8 +1,8 @@
 //! Emits keyspace events with the same names and in the same order as Redis.
 //!
 //! A command handler emits its event when it modifies the key, either by calling
-//! [`Applying::notify`] or by closing a collection with `close_as`. Three events are automatic: the
-//! store emits `new` and `expired`, and [`Applying::remove`] emits `del`.
+//! [`WriteContext::notify`] or by closing a collection with `close_as`. Three events are automatic:
+//! the store emits `new` and `expired`, and [`WriteContext::remove`] emits `del`.
 //!
 //! Each replica notifies its own subscribers, so events are not written to the log. A cluster-wide
 //! setting, stored in a system record, selects the event classes to publish.
@@ -11,11 +11,11 @@ use quorate_api::key_events::Class;
 use quorate_api::{Args, CommandId as Id, KeyEvents, Kind, Reply};
 use quorate_engine::EngineError;
 
-use crate::context::applying::Applying;
+use crate::context::applying::WriteContext;
 use crate::context::stop::Outcome;
-use crate::layout::record::Brief;
+use crate::layout::record::RecordSummary;
 use crate::layout::system_space;
-use crate::store::Place;
+use crate::store::KeyLocation;
 use crate::store::event::Event;
 
 #[cfg(test)]
@@ -62,11 +62,11 @@ impl Replaced {
     }
 }
 
-impl Applying<'_> {
+impl WriteContext<'_> {
     /// Emits the keyspace event `event`. Call this after the write, because the `new` event must
     /// come first.
     #[inline]
-    pub(crate) fn notify(&mut self, place: &Place<'_>, event: Event) {
+    pub(crate) fn notify(&mut self, place: &KeyLocation<'_>, event: Event) {
         self.store.notify(place.db, place.key, event);
     }
 
@@ -74,8 +74,8 @@ impl Applying<'_> {
     /// `old`. Call this before the write.
     pub(crate) fn replaced(
         &self,
-        place: &Place<'_>,
-        old: Option<&Brief>,
+        place: &KeyLocation<'_>,
+        old: Option<&RecordSummary>,
         kind: Kind,
     ) -> Result<Replaced, EngineError> {
         if old.is_none() {
@@ -89,7 +89,12 @@ impl Applying<'_> {
     }
 
     /// Emits the keyspace events for `event`, which has stored a whole value at `place`.
-    pub(crate) fn notify_replacing(&mut self, place: &Place<'_>, replaced: Replaced, event: Event) {
+    pub(crate) fn notify_replacing(
+        &mut self,
+        place: &KeyLocation<'_>,
+        replaced: Replaced,
+        event: Event,
+    ) {
         // For RENAME, COPY and RESTORE, Redis deletes the old key and adds a new one.
         if event.0 == Class::Generic {
             self.notify_recreated(place, replaced);
@@ -103,7 +108,7 @@ impl Applying<'_> {
 
     /// As `notify_replacing`, with the event of the command `id`, which has stored its result at
     /// `place`.
-    pub(crate) fn notify_result(&mut self, place: &Place<'_>, replaced: Replaced, id: Id) {
+    pub(crate) fn notify_result(&mut self, place: &KeyLocation<'_>, replaced: Replaced, id: Id) {
         if let Some(event) = Event::of_result(id) {
             self.notify_replacing(place, replaced, event);
         }
@@ -111,20 +116,20 @@ impl Applying<'_> {
 
     /// Emits `new` for a key that has replaced another key. For other keys, the store has already
     /// emitted that event.
-    pub(crate) fn notify_recreated(&mut self, place: &Place<'_>, replaced: Replaced) {
+    pub(crate) fn notify_recreated(&mut self, place: &KeyLocation<'_>, replaced: Replaced) {
         if replaced != Replaced::Nothing {
             self.notify(place, Event::NEW);
         }
     }
 
     /// Emits the `overwritten` and `type_changed` events that apply to `replaced`.
-    pub(crate) fn notify_overwritten(&mut self, place: &Place<'_>, replaced: Replaced) {
+    pub(crate) fn notify_overwritten(&mut self, place: &KeyLocation<'_>, replaced: Replaced) {
         replaced.events().iter().for_each(|event| self.notify(place, *event));
     }
 }
 
 /// KEY.EVENTS classes: selects the classes of keyspace events to publish.
-pub(crate) fn choose(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
+pub(crate) fn choose(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
     // Refuse classes that are newer than the cluster format. Older members refuse them, and all
     // members must reach the same state.
     let events = KeyEvents::parse(args.at(1)).filter(|it| it.format() <= on.store.format().max(2));

@@ -20,7 +20,7 @@ use crate::store::hint;
 use crate::store::usage::Usage;
 
 /// The context of a read command.
-pub(crate) struct Reading<'a> {
+pub(crate) struct ReadContext<'a> {
     /// Reads the stored records.
     pub(crate) reader: &'a dyn Reader,
     /// The same reader as `reader`, with access to its budget.
@@ -37,7 +37,7 @@ pub(crate) struct Reading<'a> {
     pub(crate) now_ms: u64,
     /// The revision of the state that is read.
     pub(crate) seen: u64,
-    /// The random seed, see [`Reading::random`].
+    /// The random seed, see [`ReadContext::random`].
     pub(crate) chance: [u64; 2],
     /// The command's name, for error texts.
     pub(crate) name: &'static str,
@@ -50,12 +50,12 @@ pub(crate) struct Reading<'a> {
     /// This node's cache of key counts for versioned key ranges; `None` within an entry.
     pub(crate) counts: Option<&'a Counts>,
     /// The hits, misses and expiries that this read has encountered so far.
-    pub(crate) met: Met,
+    pub(crate) met: ReadStats,
 }
 
 /// The hits, misses and expiries that a read has encountered.
 #[derive(Debug, Default)]
-pub(crate) struct Met {
+pub(crate) struct ReadStats {
     /// How many keys existed.
     pub(crate) hits: Cell<u64>,
     /// How many keys did not exist.
@@ -65,7 +65,7 @@ pub(crate) struct Met {
     pub(crate) crossed_ms: Cell<u64>,
 }
 
-impl<'a> Reading<'a> {
+impl<'a> ReadContext<'a> {
     /// Returns the command's random number, which is the same in every call.
     pub(crate) fn random(&self) -> u64 {
         let mut bytes = [0; 16];
@@ -121,8 +121,8 @@ impl<'a> Reading<'a> {
         })
     }
 
-    /// Like [`Reading::visit_slots`], but skips only foreign slots. `visitor` also gets the keys of
-    /// other namespaces, and can therefore limit how many of them are read.
+    /// Like [`ReadContext::visit_slots`], but skips only foreign slots. `visitor` also gets the
+    /// keys of other namespaces, and can therefore limit how many of them are read.
     pub(crate) fn visit_slots_unfiltered(
         &self,
         positions: Range<u64>,
@@ -161,7 +161,7 @@ impl<'a> Reading<'a> {
         Ok(found)
     }
 
-    /// As [`Reading::find`], uncounted.
+    /// As [`ReadContext::find`], uncounted.
     pub(crate) fn peek(&self, key: &[u8]) -> Result<Option<Record<'a>>, EngineError> {
         let meta = space::meta(self.row().physical, key);
         let record = self.reader.get(meta.as_slice())?.map(Record::decode).transpose()?;
@@ -182,12 +182,12 @@ impl<'a> Reading<'a> {
     }
 
     /// False when `record` has expired. If it has expired only since the last applied timestamp,
-    /// this is noted in [`Met::crossed_ms`], and the reply must not be used.
+    /// this is noted in [`ReadStats::crossed_ms`], and the reply must not be used.
     pub(crate) fn visible(&self, record: &Record<'_>) -> bool {
         record.expire_ms().is_none_or(|expire_ms| !self.has_passed(expire_ms))
     }
 
-    /// Returns true if `expire_ms` has passed. Records a recent expiry as [`Reading::visible`]
+    /// Returns true if `expire_ms` has passed. Records a recent expiry as [`ReadContext::visible`]
     /// does.
     pub(crate) fn has_passed(&self, expire_ms: u64) -> bool {
         let has_passed = expire_ms <= self.expiry_clock();
@@ -197,7 +197,7 @@ impl<'a> Reading<'a> {
         has_passed
     }
 
-    /// The time with which deadlines are compared: [`Reading::now_ms`], unless an import has
+    /// The time with which deadlines are compared: [`ReadContext::now_ms`], unless an import has
     /// suspended expiry.
     #[inline]
     pub(crate) fn expiry_clock(&self) -> u64 {

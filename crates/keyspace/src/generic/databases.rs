@@ -3,20 +3,20 @@
 use quorate_api::limits::DATABASES;
 use quorate_api::{Args, CommandId, Reply};
 
-use crate::context::applying::Applying;
+use crate::context::applying::WriteContext;
 use crate::context::number;
-use crate::context::reading::Reading;
+use crate::context::reading::ReadContext;
 use crate::context::stop::{Outcome, Stop};
 use crate::store::changes::{Change, Flush};
 
 /// DBSIZE: as in Redis, expired keys count until they are removed.
-pub(crate) fn dbsize(on: &Reading<'_>) -> Reply {
+pub(crate) fn dbsize(on: &ReadContext<'_>) -> Reply {
     Reply::Int(i64::try_from(on.row().keys).unwrap_or(i64::MAX))
 }
 
 /// FLUSHDB [ASYNC | SYNC], FLUSHALL [ASYNC | SYNC]: both are O(1), and the records are removed
 /// later.
-pub(crate) fn flush(on: &mut Applying<'_>, id: CommandId, args: Args<'_>) -> Outcome {
+pub(crate) fn flush(on: &mut WriteContext<'_>, id: CommandId, args: Args<'_>) -> Outcome {
     let known =
         |word: &[u8]| word.eq_ignore_ascii_case(b"ASYNC") || word.eq_ignore_ascii_case(b"SYNC");
     if args.len() > 2 || !args.get(1).is_none_or(known) {
@@ -31,7 +31,7 @@ pub(crate) fn flush(on: &mut Applying<'_>, id: CommandId, args: Args<'_>) -> Out
 }
 
 /// Records that `command` is about to empty or exchange the databases `dbs`.
-fn note(on: &mut Applying<'_>, command: CommandId, dbs: impl IntoIterator<Item = u8>) {
+fn note(on: &mut WriteContext<'_>, command: CommandId, dbs: impl IntoIterator<Item = u8>) {
     let rows = on.store.system.databases.get();
     let all = dbs.into_iter().map(|db| (db, rows.row(db).keys));
     let databases = all.filter(|(_, keys)| *keys > 0 || command != CommandId::Flushall).collect();
@@ -39,7 +39,7 @@ fn note(on: &mut Applying<'_>, command: CommandId, dbs: impl IntoIterator<Item =
 }
 
 /// SWAPDB index1 index2.
-pub(crate) fn swap(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
+pub(crate) fn swap(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
     let first = integer(args.at(1)).ok_or_else(|| Reply::err("invalid first DB index"))?;
     let second = integer(args.at(2)).ok_or_else(|| Reply::err("invalid second DB index"))?;
     let (first, second) = (in_range(first)?, in_range(second)?);

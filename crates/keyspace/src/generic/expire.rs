@@ -3,14 +3,14 @@
 
 use quorate_api::{Args, CommandId, Reply};
 
-use crate::context::applying::Applying;
+use crate::context::applying::WriteContext;
 use crate::context::expiry::Conditions;
 use crate::context::expiry::{Origin, Time, Unit, rounded_seconds};
-use crate::context::reading::Reading;
+use crate::context::reading::ReadContext;
 use crate::context::stop::Outcome;
 
 /// EXPIRE, PEXPIRE, EXPIREAT, PEXPIREAT key time [NX | XX | GT | LT].
-pub(crate) fn expire(on: &mut Applying<'_>, id: CommandId, args: Args<'_>) -> Outcome {
+pub(crate) fn expire(on: &mut WriteContext<'_>, id: CommandId, args: Args<'_>) -> Outcome {
     let (unit, origin) = match id {
         CommandId::Pexpire => (Unit::Milliseconds, Origin::Timestamp),
         CommandId::Expireat => (Unit::Seconds, Origin::Epoch),
@@ -31,7 +31,7 @@ pub(crate) fn expire(on: &mut Applying<'_>, id: CommandId, args: Args<'_>) -> Ou
 }
 
 /// PERSIST key.
-pub(crate) fn persist(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
+pub(crate) fn persist(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
     let place = on.place(args.at(1));
     let Some(old) = on.find(&place)?.filter(|old| old.expire_ms().is_some()) else {
         return Ok(Reply::Int(0));
@@ -41,7 +41,7 @@ pub(crate) fn persist(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
 }
 
 /// TTL, PTTL, EXPIRETIME, PEXPIRETIME key.
-pub(crate) fn ttl(on: &Reading<'_>, id: CommandId, args: Args<'_>) -> Outcome {
+pub(crate) fn ttl(on: &ReadContext<'_>, id: CommandId, args: Args<'_>) -> Outcome {
     let Some(record) = on.find(args.at(1))? else { return Ok(Reply::Int(-2)) };
     let Some(expire_ms) = record.expire_ms() else { return Ok(Reply::Int(-1)) };
     let absolute = matches!(id, CommandId::Expiretime | CommandId::Pexpiretime);

@@ -4,13 +4,13 @@
 use quorate_api::{Args, Reply};
 use quorate_engine::EngineError;
 
-use crate::context::applying::{Applying, Lifetime};
+use crate::context::applying::{Lifetime, WriteContext};
 use crate::context::expiry::invalid;
 use crate::context::number;
-use crate::context::reading::Reading;
+use crate::context::reading::ReadContext;
 use crate::context::stop::{Outcome, Stop};
-use crate::layout::record::{Brief, Record};
-use crate::store::Place;
+use crate::layout::record::{Record, RecordSummary};
+use crate::store::KeyLocation;
 
 /// The condition of a KV.PUT or KV.DELETE.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -50,10 +50,10 @@ impl Condition {
 
 /// The record at `place`, and its revision if `condition` may need it (else 0).
 fn find(
-    on: &mut Applying<'_>,
-    place: &Place<'_>,
+    on: &mut WriteContext<'_>,
+    place: &KeyLocation<'_>,
     condition: Condition,
-) -> Result<Option<(Brief, u64)>, EngineError> {
+) -> Result<Option<(RecordSummary, u64)>, EngineError> {
     if condition == Condition::None {
         return Ok(on.find_brief(place)?.map(|old| (old, 0)));
     }
@@ -72,14 +72,14 @@ fn done(done: bool, revision: u64) -> Reply {
 }
 
 /// KV.GET key: value, revision, and expiry in Unix milliseconds or nil.
-pub(crate) fn get(on: &Reading<'_>, args: Args<'_>) -> Outcome {
+pub(crate) fn get(on: &ReadContext<'_>, args: Args<'_>) -> Outcome {
     let Some(record) = on.find_string(args.at(1))? else { return Ok(Reply::Nil) };
     let expire_ms = record.expire_ms().map_or(Reply::Nil, int);
     Ok(Reply::Array(vec![record.reply(on.copies), int(record.revision()), expire_ms]))
 }
 
 /// KV.PUT key value condition ttl-ms.
-pub(crate) fn put(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
+pub(crate) fn put(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
     let condition = Condition::parse(args.at(3))?;
     let ttl_ms = number::parse_u64(args.at(4)).ok_or_else(|| invalid(on.name))?;
     let lifetime = match ttl_ms {
@@ -90,7 +90,7 @@ pub(crate) fn put(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
             Lifetime::Until(moment.ok_or_else(|| invalid(on.name))?)
         }
     };
-    Applying::check_length(args.at(2).len())?;
+    WriteContext::check_length(args.at(2).len())?;
     let place = on.place(args.at(1));
     let found = find(on, &place, condition)?;
     let revision = found.map(|(_, revision)| revision);
@@ -104,7 +104,7 @@ pub(crate) fn put(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
 
 /// KV.DELETE key condition: returns 1 and this command's revision. If the condition was not met,
 /// returns 0 and the key's revision, which is 0 for a missing key.
-pub(crate) fn delete(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
+pub(crate) fn delete(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
     let condition = Condition::parse(args.at(2))?;
     let place = on.place(args.at(1));
     let Some((old, revision)) = find(on, &place, condition)? else { return Ok(done(false, 0)) };
@@ -116,7 +116,7 @@ pub(crate) fn delete(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
 }
 
 /// REVISIONS key [key ...]: each key's revision or 0, and last the revision of the state read.
-pub(crate) fn revisions(on: &Reading<'_>, args: Args<'_>) -> Outcome {
+pub(crate) fn revisions(on: &ReadContext<'_>, args: Args<'_>) -> Outcome {
     let mut replies = Vec::with_capacity(args.len());
     for key in args.iter_from(1) {
         replies.push(int(on.peek(key)?.as_ref().map_or(0, Record::revision)));

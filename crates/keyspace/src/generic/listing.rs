@@ -12,7 +12,7 @@ use quorate_api::{Args, Reply};
 use quorate_engine::{EngineError, Found};
 
 use crate::context::number;
-use crate::context::reading::Reading;
+use crate::context::reading::ReadContext;
 use crate::context::stop::Outcome;
 use crate::layout::record::{Head, Record};
 use crate::layout::space;
@@ -30,7 +30,7 @@ const NAME_BYTES_MAX: usize = 1024 * 1024;
 /// KV.LIST prefix separator pattern type limit \[after\]: returns the keys, the prefixes, and the
 /// `after` of the next page or nil. Each key comes as its name, type, revision, expiry or nil, and
 /// size. The type `*` matches all types.
-pub(crate) fn list(on: &Reading<'_>, args: Args<'_>) -> Outcome {
+pub(crate) fn list(on: &ReadContext<'_>, args: Args<'_>) -> Outcome {
     let limit = usize::try_from(number::parse_or_error(args.at(5))?).ok();
     let limit = limit.filter(|limit| *limit > 0 && args.len() <= 7).ok_or_else(Reply::syntax)?;
     let (prefix, pattern) = (args.at(1), args.at(3));
@@ -55,13 +55,13 @@ pub(crate) fn list(on: &Reading<'_>, args: Args<'_>) -> Outcome {
 }
 
 /// KV.DESCRIBE key: returns the key in the format of KV.LIST, or nil.
-pub(crate) fn describe(on: &Reading<'_>, args: Args<'_>) -> Outcome {
+pub(crate) fn describe(on: &ReadContext<'_>, args: Args<'_>) -> Outcome {
     let name = args.at(1);
     on.peek(name)?.map_or(Ok(Reply::Nil), |record| Key::of(name, &record).reply(on))
 }
 
 struct Page<'a> {
-    on: &'a Reading<'a>,
+    on: &'a ReadContext<'a>,
     prefix: &'a [u8],
     separator: &'a [u8],
     pattern: Option<Pattern<'a>>,
@@ -187,7 +187,7 @@ impl Key {
         Self { name: name.to_vec(), head: *record.head(), payload_bytes: record.payload_len() }
     }
 
-    fn reply(&self, on: &Reading<'_>) -> Outcome {
+    fn reply(&self, on: &ReadContext<'_>) -> Outcome {
         Ok(Reply::Array(vec![
             Reply::bulk(&self.name),
             Reply::Simple(self.head.kind.name().into()),
@@ -206,11 +206,11 @@ fn int(number: u64) -> Reply {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::Play;
+    use crate::testing::TestKeyspace;
 
     /// Returns the names of the keys and prefixes on one page, and the `after` argument for the
     /// next page.
-    fn page(play: &mut Play, arguments: &str) -> (Vec<String>, Option<String>) {
+    fn page(play: &mut TestKeyspace, arguments: &str) -> (Vec<String>, Option<String>) {
         let text = |reply: &Reply| match reply {
             Reply::Bulk(name) => String::from_utf8(name.to_vec()).ok(),
             _ => None,
@@ -223,7 +223,7 @@ mod tests {
     }
 
     /// The names on all pages, sorted, and the number of pages.
-    fn all(play: &mut Play, arguments: &str) -> (String, usize) {
+    fn all(play: &mut TestKeyspace, arguments: &str) -> (String, usize) {
         let ((mut names, mut next), mut pages) = (page(play, arguments), 1);
         while let Some(after) = next {
             let (more, further) = page(play, &format!("{arguments} {after}"));
@@ -236,7 +236,7 @@ mod tests {
 
     #[test]
     fn pages_of_any_size_have_each_key_and_each_prefix_once() {
-        let mut play = Play::in_format(3);
+        let mut play = TestKeyspace::in_format(3);
         play.run("MSET t v u v u: v u:1 v u:1:a v u:1:b v u:2:a v u; v ua::b v v v");
         for (arguments, expected) in [
             ("u : *", "u u: u; ua:"),
@@ -258,7 +258,7 @@ mod tests {
 
     #[test]
     fn with_a_type_only_its_keys_and_their_prefixes_are_listed() {
-        let mut play = Play::in_format(3);
+        let mut play = TestKeyspace::in_format(3);
         play.run("MSET ka v kb:1 v kc:1 v");
         play.run("RPUSH kc:2 v");
         play.run("RPUSH kd v");
@@ -267,7 +267,7 @@ mod tests {
 
     #[test]
     fn a_common_prefix_is_skipped_by_a_seek_and_a_search_stops_at_its_work_limit() {
-        let mut play = Play::in_format(3);
+        let mut play = TestKeyspace::in_format(3);
         // The last record of the first search is the key `kb:`, which looks like a prefix.
         let pairs: String = (1..RECORDS_MAX).map(|number| format!(" ka:{number} v")).collect();
         play.run(&format!("MSET{pairs} kb: v kb:1 v kb:x v kc v"));

@@ -6,7 +6,7 @@ use quorate_api::{Args, Reply};
 use quorate_engine::EngineError;
 
 use crate::context::number;
-use crate::context::reading::Reading;
+use crate::context::reading::ReadContext;
 use crate::context::stop::{Outcome, Stop, wrong_arity};
 use crate::layout::record::Record;
 use crate::layout::space::{self, KeyBuf};
@@ -34,7 +34,7 @@ pub(crate) const SAMPLES: usize = 5;
 const BESIDE_FORMAT: u64 = 3;
 
 /// MEMORY HELP | USAGE key [SAMPLES count].
-pub(crate) fn memory(on: &Reading<'_>, args: Args<'_>) -> Outcome {
+pub(crate) fn memory(on: &ReadContext<'_>, args: Args<'_>) -> Outcome {
     let is = |at: usize, name: &str| args.at(at).eq_ignore_ascii_case(name.as_bytes());
     if is(1, "HELP") {
         let lines = HELP.into_iter().map(|line| Reply::Simple(line.into()));
@@ -61,7 +61,7 @@ pub(crate) fn memory(on: &Reading<'_>, args: Args<'_>) -> Outcome {
 
 /// Estimates the memory used by `key` and its `record`, by sampling `samples` elements.
 pub(crate) fn bytes_of(
-    on: &Reading<'_>,
+    on: &ReadContext<'_>,
     key: &[u8],
     record: &Record<'_>,
     samples: usize,
@@ -93,7 +93,7 @@ pub(crate) fn bytes_of(
 /// Returns the record tags of a large collection, each with the approximate number of records that
 /// have the tag.
 fn records_by_tag(
-    on: &Reading<'_>,
+    on: &ReadContext<'_>,
     record: &Record<'_>,
     object: u64,
 ) -> Result<Vec<(u8, u64)>, EngineError> {
@@ -106,7 +106,7 @@ fn records_by_tag(
 /// Estimates the size of the `count` records that begin with `prefix`, by sampling the first
 /// `samples` records.
 fn estimate(
-    on: &Reading<'_>,
+    on: &ReadContext<'_>,
     prefix: &KeyBuf,
     count: u64,
     samples: usize,
@@ -125,11 +125,11 @@ mod tests {
 
     use super::RECORD_BYTES;
     use crate::layout::space;
-    use crate::testing::{Play, records, words};
+    use crate::testing::{TestKeyspace, records, words};
 
     #[test]
     fn the_usage_of_a_large_value_matches_its_size() {
-        let mut play = Play::default();
+        let mut play = TestKeyspace::default();
         let mut usage = |line: &str, key: &str| {
             play.say(line);
             match play.run(&format!("MEMORY USAGE {key}")) {
@@ -168,7 +168,7 @@ mod tests {
     #[test]
     fn usage_includes_the_auxiliary_records_of_a_collection() {
         for lines in collections() {
-            let mut play = Play::in_format(3);
+            let mut play = TestKeyspace::in_format(3);
             lines.iter().for_each(|line| drop(play.say(line)));
             let all = records(play.keyspace.engine(), &[space::SUB]).into_iter();
             let all: usize = all.map(|(key, value)| key.len() + value.len() + RECORD_BYTES).sum();
@@ -183,7 +183,7 @@ mod tests {
 
     #[test]
     fn within_an_entry_of_format_2_only_the_elements_count() {
-        let mut play = Play::in_format(2);
+        let mut play = TestKeyspace::in_format(2);
         (1_000..2_000).for_each(|n| drop(play.say(&format!("ZADD k {n} {n}"))));
         assert_eq!(play.apply(&words("MEMORY USAGE k")), Reply::Int(74_114));
     }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use quorate_api::{Args, EvictionOrder, Reply};
 
-use crate::context::reading::Reading;
+use crate::context::reading::ReadContext;
 use crate::context::stop::{Outcome, wrong_arity};
 use crate::layout::record::Record;
 use crate::store::eviction::Eviction;
@@ -37,10 +37,10 @@ const HELP: [&str; 15] = [
 ];
 
 /// OBJECT ENCODING | FREQ | HELP | IDLETIME | REFCOUNT.
-pub(crate) fn object(on: &Reading<'_>, args: Args<'_>) -> Outcome {
+pub(crate) fn object(on: &ReadContext<'_>, args: Args<'_>) -> Outcome {
     let word = args.at(1);
     let is = |name: &str| word.eq_ignore_ascii_case(name.as_bytes());
-    let (name, wanted): (_, fn(&Reading<'_>, KeyHash, &Record<'_>) -> Outcome) = if is("HELP") {
+    let (name, wanted): (_, fn(&ReadContext<'_>, KeyHash, &Record<'_>) -> Outcome) = if is("HELP") {
         let lines = HELP.into_iter().map(|line| Reply::Simple(line.into()));
         let help = || Reply::Array(lines.collect());
         return Ok(if args.len() == 2 { help() } else { wrong_arity("object|help") });
@@ -68,14 +68,14 @@ pub(crate) fn object(on: &Reading<'_>, args: Args<'_>) -> Outcome {
 
 /// OBJECT IDLETIME. It is 0 if the policy needs no usage table, because tracking uses would slow
 /// every read needlessly. Under LFU it is an error.
-fn idle_time(on: &Reading<'_>, hash: KeyHash) -> Reply {
+fn idle_time(on: &ReadContext<'_>, hash: KeyHash) -> Reply {
     match on.usage.map_or(Some(Duration::ZERO), |usage| usage.idle_time(hash)) {
         Some(time) => Reply::Int(time.as_secs().cast_signed()),
         None => not_tracked("is selected, idle time"),
     }
 }
 
-fn frequency(on: &Reading<'_>, hash: KeyHash) -> Outcome {
+fn frequency(on: &ReadContext<'_>, hash: KeyHash) -> Outcome {
     if let Some(counter) = on.usage.and_then(|usage| usage.frequency(hash)) {
         return Ok(Reply::Int(counter.into()));
     }

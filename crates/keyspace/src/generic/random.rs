@@ -16,13 +16,13 @@ use std::ops::ControlFlow;
 use quorate_api::Reply;
 use quorate_engine::EngineError;
 
-use crate::context::reading::Reading;
+use crate::context::reading::ReadContext;
 use crate::context::stop::Outcome;
 use crate::layout::key_set::KeyRanges;
 use crate::layout::record::Record;
 use crate::layout::slot::{HASH_BITS, SLOTS};
 use crate::layout::space;
-use crate::store::chance::Chance;
+use crate::store::chance::SplitMix;
 
 /// Up to this many keys, all of them are visited and one is picked.
 const FEW_KEYS: u64 = 128;
@@ -50,8 +50,8 @@ const EXPIRED_MAX: u32 = 16;
 const WINDOW_KEYS: usize = 1024;
 
 /// RANDOMKEY.
-pub(crate) fn randomkey(on: &Reading<'_>) -> Outcome {
-    let mut draw = Draw { on, chance: Chance::new(on.random()) };
+pub(crate) fn randomkey(on: &ReadContext<'_>) -> Outcome {
+    let mut draw = Draw { on, chance: SplitMix::new(on.random()) };
     if let Some(ranges) = on.databases.own_ranges(on.db) {
         let key = draw.among_foreign(ranges)?;
         return Ok(key.map_or(Reply::Nil, |key| Reply::Bulk(key.into())));
@@ -100,8 +100,8 @@ struct KeySample {
 
 /// The random choices of one command.
 struct Draw<'a, 'b> {
-    on: &'a Reading<'b>,
-    chance: Chance,
+    on: &'a ReadContext<'b>,
+    chance: SplitMix,
 }
 
 impl Draw<'_, '_> {
@@ -299,7 +299,7 @@ mod tests {
     use super::*;
     use crate::context::budget::Budget;
     use crate::keyspace::Read;
-    use crate::testing::{Dice, Play};
+    use crate::testing::{Dice, TestKeyspace};
 
     /// The lowest and highest allowed count of a key, relative to the mean.
     struct Bounds {
@@ -309,7 +309,7 @@ mod tests {
 
     /// Runs RANDOMKEY `each` times per key, at random times derived from `seed`.
     fn spread(names: &[String], each: u32, seed: u64) -> Bounds {
-        let mut play = Play::default();
+        let mut play = TestKeyspace::default();
         for name in names {
             play.run(&format!("SET {name} v"));
         }

@@ -6,13 +6,13 @@
 
 use quorate_api::{Args, CommandId as Id, Reply, Span, stream_fields};
 
-use crate::context::applying::Applying;
+use crate::context::applying::WriteContext;
 use crate::context::events::Replaced;
 use crate::context::expiry::invalid;
 use crate::context::number;
 use crate::context::stop::wrong_type;
 use crate::context::stop::{Outcome, Stop};
-use crate::layout::record::Brief;
+use crate::layout::record::RecordSummary;
 use crate::types::data_type::DataType;
 use crate::types::restoring::{Elements, Old, Target, has_passed};
 
@@ -23,7 +23,7 @@ pub(crate) const FOR_SORT: &[u8] = b"SORT";
 const VALUE: usize = 5;
 
 /// Converts `ttl` into a deadline. A `ttl` of 0 means no expiry.
-fn deadline(on: &Applying<'_>, ttl: &[u8], is_absolute: bool) -> Result<Option<u64>, Stop> {
+fn deadline(on: &WriteContext<'_>, ttl: &[u8], is_absolute: bool) -> Result<Option<u64>, Stop> {
     let moment = match number::parse_u64(ttl) {
         Some(0) => return Ok(None),
         ttl if is_absolute => ttl,
@@ -38,7 +38,7 @@ fn deadline(on: &Applying<'_>, ttl: &[u8], is_absolute: bool) -> Result<Option<u
 ///
 /// KV.LOAD is the same for more elements than a command has arguments. In place of the type it has
 /// pieces, each a type and its elements, which are packed like the fields of a stream's entry.
-pub(crate) fn restore(on: &mut Applying<'_>, id: Id, args: Args<'_>) -> Outcome {
+pub(crate) fn restore(on: &mut WriteContext<'_>, id: Id, args: Args<'_>) -> Outcome {
     let expire_ms = deadline(on, args.at(2), !args.at(4).is_empty())?;
     let (key, place) = (args.at(1), on.place(args.at(1)));
     let old = on.find_brief(&place)?;
@@ -61,8 +61,8 @@ pub(crate) fn restore(on: &mut Applying<'_>, id: Id, args: Args<'_>) -> Outcome 
 /// Writes the pieces of KV.LOAD. They must come from one valid value, or an error halfway would
 /// leave part of it stored.
 fn load(
-    on: &mut Applying<'_>,
-    (key, old, expire_ms): (&[u8], Option<Brief>, Option<u64>),
+    on: &mut WriteContext<'_>,
+    (key, old, expire_ms): (&[u8], Option<RecordSummary>, Option<u64>),
     args: Args<'_>,
 ) -> Result<Replaced, Stop> {
     let mut first = None;
@@ -81,7 +81,7 @@ fn load(
 }
 
 /// RESTORE-PIECE key deadline <REPLACE | APPEND> type element [element ...].
-pub(crate) fn restore_piece(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
+pub(crate) fn restore_piece(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
     let expire_ms = deadline(on, args.at(2), true)?;
     let is = |word: &str| args.at(3).eq_ignore_ascii_case(word.as_bytes());
     let elements = Elements::of(args, 4, on.store.format())
@@ -99,7 +99,7 @@ pub(crate) fn restore_piece(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
     notify(on, key, replaced, Id::Restore)
 }
 
-fn notify(on: &mut Applying<'_>, key: &[u8], replaced: Replaced, id: Id) -> Outcome {
+fn notify(on: &mut WriteContext<'_>, key: &[u8], replaced: Replaced, id: Id) -> Outcome {
     let place = on.place(key);
     // If all fields of a hash have expired, there is no new value.
     if on.store.tells_any() && on.store.brief(&place)?.is_some() {
@@ -110,7 +110,7 @@ fn notify(on: &mut Applying<'_>, key: &[u8], replaced: Replaced, id: Id) -> Outc
 
 /// Writes the elements and the deadline of the collection at `key`.
 fn fill(
-    on: &mut Applying<'_>,
+    on: &mut WriteContext<'_>,
     (key, old, expire_ms): (&[u8], Old, Option<u64>),
     elements: Elements<'_>,
 ) -> Result<Replaced, Stop> {

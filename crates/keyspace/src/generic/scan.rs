@@ -17,7 +17,7 @@ use std::ops::ControlFlow;
 use quorate_api::{Args, Reply};
 use quorate_engine::EngineError;
 
-use crate::context::reading::Reading;
+use crate::context::reading::ReadContext;
 use crate::context::stop::Outcome;
 use crate::layout::slot::{HASH_BITS, POSITION_BITS, SLOTS, position};
 use crate::layout::system_space;
@@ -73,7 +73,7 @@ pub fn is_before_cursor(key: &[u8], cursor: u64) -> bool {
 }
 
 /// SCAN cursor [MATCH pattern] [COUNT count] [TYPE type].
-pub(crate) fn scan(on: &Reading<'_>, args: Args<'_>) -> Outcome {
+pub(crate) fn scan(on: &ReadContext<'_>, args: Args<'_>) -> Outcome {
     let cursor = cursor(args.at(1)).ok_or_else(|| Reply::err("invalid cursor"))?;
     let options = Options::parse(on, args.iter_from(2), None)?;
     let format = system_space::node_key(system_space::CLUSTER_FORMAT);
@@ -101,7 +101,7 @@ pub(crate) fn scan(on: &Reading<'_>, args: Args<'_>) -> Outcome {
 /// At least `count` keys from position `from` on, and the next cursor, whose lowest `fine_bits` are
 /// zero. The cursor is 0 after the last key. Among many foreign keys, a page may be short or empty.
 pub(super) fn page(
-    on: &Reading<'_>,
+    on: &ReadContext<'_>,
     from: u64,
     count: usize,
     fine_bits: u32,

@@ -6,7 +6,7 @@ use quorate_api::{Args, Reply};
 
 use super::scan::page;
 use crate::context::number;
-use crate::context::reading::Reading;
+use crate::context::reading::ReadContext;
 use crate::context::stop::{Outcome, Stop};
 use crate::layout::slot::{HASH_BITS, SLOTS, slot};
 
@@ -14,7 +14,7 @@ use crate::layout::slot::{HASH_BITS, SLOTS, slot};
 const PAGE_KEYS: usize = 32;
 
 /// SLOT.COUNT slot.
-pub(crate) fn count(on: &Reading<'_>, args: Args<'_>) -> Outcome {
+pub(crate) fn count(on: &ReadContext<'_>, args: Args<'_>) -> Outcome {
     let wanted = valid(number::parse_or_error(args.at(1))?);
     let mut count = 0;
     visit(on, wanted.ok_or_else(|| Reply::err("Invalid slot"))?, |_| {
@@ -25,7 +25,7 @@ pub(crate) fn count(on: &Reading<'_>, args: Args<'_>) -> Outcome {
 }
 
 /// SLOT.KEYS slot count.
-pub(crate) fn keys(on: &Reading<'_>, args: Args<'_>) -> Outcome {
+pub(crate) fn keys(on: &ReadContext<'_>, args: Args<'_>) -> Outcome {
     let wanted = valid(number::parse_or_error(args.at(1))?);
     let most = usize::try_from(number::parse_or_error(args.at(2))?).ok();
     let (wanted, most) =
@@ -47,7 +47,7 @@ fn valid(number: i64) -> Option<u16> {
 
 /// Passes the keys of a slot that have not expired to `take`.
 fn visit(
-    on: &Reading<'_>,
+    on: &ReadContext<'_>,
     wanted: u16,
     mut take: impl FnMut(Vec<u8>) -> ControlFlow<()>,
 ) -> Result<(), Stop> {
@@ -74,11 +74,11 @@ fn visit(
 mod tests {
     use quorate_api::Reply;
 
-    use crate::testing::{Play, play};
+    use crate::testing::{TestKeyspace, play};
 
     #[test]
     fn a_slot_has_the_keys_of_its_tag_and_no_others() {
-        let mut play = Play::in_format(3);
+        let mut play = TestKeyspace::in_format(3);
         for number in 0..100 {
             play.run(&format!("MSET {{bar}}{number} v {{foo}}{number} v other{number} v"));
         }

@@ -18,7 +18,7 @@ use quorate_api::{Args, CommandId as Id, Kind, Reply};
 use self::order::{Sorter, too_much};
 use self::pattern::Pattern;
 use self::request::Request;
-use crate::context::reading::Reading;
+use crate::context::reading::ReadContext;
 use crate::context::stop::wrong_type;
 use crate::context::stop::{Outcome, Stop};
 use crate::generic::restore::FOR_SORT;
@@ -32,7 +32,7 @@ const CHUNK: usize = 256;
 
 /// SORT key [BY pattern] [LIMIT offset count] [GET pattern ...] [ASC | DESC] [ALPHA] [STORE
 /// destination]. With STORE, this returns the elements to store.
-pub(crate) fn sort(on: &Reading<'_>, id: Id, args: Args<'_>) -> Outcome {
+pub(crate) fn sort(on: &ReadContext<'_>, id: Id, args: Args<'_>) -> Outcome {
     let request = Request::parse(args, id == Id::Sort)?;
     let Some(record) = on.find(args.at(1))? else { return Ok(Reply::Array(Vec::new())) };
     let elements = if request.is_unsorted && record.kind() != Kind::Set {
@@ -62,7 +62,7 @@ pub(crate) fn sort(on: &Reading<'_>, id: Id, args: Args<'_>) -> Outcome {
 }
 
 /// Copies an element. Small elements share one allocation.
-fn keep(on: &Reading<'_>, element: &[u8]) -> Bytes {
+fn keep(on: &ReadContext<'_>, element: &[u8]) -> Bytes {
     if element.len() <= COPY_BYTES_MAX {
         on.copies.copy(element)
     } else {
@@ -72,7 +72,7 @@ fn keep(on: &Reading<'_>, element: &[u8]) -> Bytes {
 
 /// The requested elements, sorted by their weights.
 fn in_order(
-    on: &Reading<'_>,
+    on: &ReadContext<'_>,
     record: &Record<'_>,
     request: &Request<'_>,
 ) -> Result<Vec<Bytes>, Stop> {
@@ -117,7 +117,7 @@ fn in_order(
 
 /// The requested elements, in the order of the collection.
 fn as_they_lie(
-    on: &Reading<'_>,
+    on: &ReadContext<'_>,
     record: &Record<'_>,
     request: &Request<'_>,
 ) -> Result<Vec<Bytes>, Stop> {

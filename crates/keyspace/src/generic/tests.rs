@@ -5,7 +5,7 @@ use quorate_api::Reply;
 use quorate_api::limits::KEY_BYTES_MAX;
 
 use crate::layout::{space, system_space};
-use crate::testing::{Play, audit, play, show};
+use crate::testing::{TestKeyspace, audit, play, show};
 
 const WRONG_INT: &str = "(Err) value is not an integer or out of range";
 const INT_RANGE: &str =
@@ -286,13 +286,13 @@ fn object_replies_as_redis_would() {
         ("OBJECT ENCODING k k", "(Err) wrong number of arguments for 'object|encoding' command"),
         ("OBJECT HELP k", "(Err) wrong number of arguments for 'object|help' command"),
     ]);
-    let Reply::Array(lines) = Play::default().run("OBJECT HELP") else { panic!("no list") };
+    let Reply::Array(lines) = TestKeyspace::default().run("OBJECT HELP") else { panic!("no list") };
     assert_eq!(lines.len(), 15);
 }
 
 #[test]
 fn an_expired_key_is_absent_for_every_command() {
-    let mut play = Play::default();
+    let mut play = TestKeyspace::default();
     for key in ["a", "b", "c", "d"] {
         play.run(&format!("SET {key} 1 PX 100"));
     }
@@ -330,7 +330,7 @@ fn a_key_beyond_the_limit_is_refused_and_nothing_is_done() {
     let longest = "k".repeat(KEY_BYTES_MAX);
     let too_long = format!("{longest}k");
     let refused = format!("(Err) key exceeds maximum allowed size ({KEY_BYTES_MAX} bytes)");
-    let mut play = Play::default();
+    let mut play = TestKeyspace::default();
     assert_eq!(play.say(&format!("SET {longest} v")), "OK");
     assert_eq!(play.say(&format!("GET {longest}")), "\"v\"");
     for line in [
@@ -348,8 +348,8 @@ fn a_key_beyond_the_limit_is_refused_and_nothing_is_done() {
 }
 
 /// Returns a test keyspace with a hash `h` whose fields are stored in separate records.
-fn with_a_hash() -> Play {
-    let mut play = Play::default();
+fn with_a_hash() -> TestKeyspace {
+    let mut play = TestKeyspace::default();
     for field in 0..200 {
         play.run(&format!("HSET h f{field} v"));
     }
@@ -438,7 +438,7 @@ fn a_copied_collection_has_elements_of_its_own() {
 #[test]
 fn randomkey_reaches_every_key_also_of_one_hash_tag() {
     for tag in ["", "{tag}"] {
-        let mut play = Play::default();
+        let mut play = TestKeyspace::default();
         assert_eq!(play.say("RANDOMKEY"), "nil");
         let mut wanted = std::collections::BTreeSet::new();
         for number in 0..10 {

@@ -4,21 +4,21 @@ use quorate_api::{Args, CommandId, Reply};
 use quorate_engine::EngineError;
 
 use super::databases;
-use crate::context::applying::Applying;
+use crate::context::applying::WriteContext;
 use crate::context::stop::{Outcome, Stop};
-use crate::layout::record::{Brief, Head, Record};
+use crate::layout::record::{Head, Record, RecordSummary};
 use crate::store::event::Event;
-use crate::store::{Elements, Place};
+use crate::store::{Elements, KeyLocation};
 
 /// Puts `record` at `to`, with this command's revision, and removes it from `from`. The elements of
 /// a collection stay where they are: only the key's record moves. `left` and `came` are the
 /// keyspace events for `from` and `to`.
 fn transfer(
-    on: &mut Applying<'_>,
-    from: &Place<'_>,
-    to: &Place<'_>,
+    on: &mut WriteContext<'_>,
+    from: &KeyLocation<'_>,
+    to: &KeyLocation<'_>,
     record: Record<'static>,
-    old: Option<&Brief>,
+    old: Option<&RecordSummary>,
     [left, came]: [&'static str; 2],
 ) -> Result<(), EngineError> {
     let head = Head { revision: on.revision, ..*record.head() };
@@ -37,7 +37,7 @@ fn transfer(
 }
 
 /// RENAME key newkey, RENAMENX key newkey.
-pub(crate) fn rename(on: &mut Applying<'_>, id: CommandId, args: Args<'_>) -> Outcome {
+pub(crate) fn rename(on: &mut WriteContext<'_>, id: CommandId, args: Args<'_>) -> Outcome {
     let only_new = id == CommandId::Renamenx;
     let (from, to) = (on.place(args.at(1)), on.place(args.at(2)));
     let Some(record) = on.find(&from)? else { return Ok(Reply::err("no such key")) };
@@ -58,7 +58,7 @@ pub(crate) fn destination_of_move(args: Args<'_>) -> Result<u8, Stop> {
 }
 
 /// MOVE key db.
-pub(crate) fn move_key(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
+pub(crate) fn move_key(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
     let db = destination_of_move(args)?;
     if db == on.db {
         return Err(same_objects());
@@ -104,7 +104,7 @@ impl CopyOptions {
 }
 
 /// COPY source destination [DB destination-db] [REPLACE].
-pub(crate) fn copy(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
+pub(crate) fn copy(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
     let CopyOptions { db, replace } = CopyOptions::parse(args)?;
     let from = on.place(args.at(1));
     let to = on.store.place(db.unwrap_or(on.db), args.at(COPY_DESTINATION));

@@ -11,7 +11,7 @@ use quorate_engine::{EngineError, Fetched, Reader, View};
 use crate::commands;
 use crate::context::budget::{Budget, Budgeted};
 use crate::context::counts::Counts;
-use crate::context::reading::{Met, Reading};
+use crate::context::reading::{ReadContext, ReadStats};
 use crate::keyspace::code::StoredCode;
 use crate::keyspace::{Read, refusal};
 use crate::layout::copies::Copies;
@@ -46,7 +46,7 @@ impl StateRead<'_> {
         db: u8,
         spec: &'static Spec,
         args: Args<'_>,
-        count: impl FnOnce(&Met),
+        count: impl FnOnce(&ReadStats),
     ) -> Result<Read, EngineError> {
         if let Some(refusal) = refusal(db, spec, args) {
             return Ok(Read::Reply(refusal));
@@ -70,10 +70,10 @@ impl StateRead<'_> {
         now_ms: u64,
         db: u8,
         name: &'static str,
-        look: impl FnOnce(&Reading<'_>) -> Result<T, EngineError>,
+        look: impl FnOnce(&ReadContext<'_>) -> Result<T, EngineError>,
     ) -> Result<T, EngineError> {
         let reader = Budgeted::new(self.reader, self.budget, self.meter, self.copies);
-        look(&Reading {
+        look(&ReadContext {
             reader: &reader,
             budgeted: &reader,
             copies: self.copies,
@@ -87,7 +87,7 @@ impl StateRead<'_> {
             is_replicated: false,
             usage: self.usage,
             counts: Some(self.counts),
-            met: Met::default(),
+            met: ReadStats::default(),
         })
     }
 }
@@ -187,7 +187,7 @@ impl Frozen {
     pub(crate) fn look<T>(
         &self,
         db: u8,
-        look: impl FnOnce(&Reading<'_>) -> Result<T, EngineError>,
+        look: impl FnOnce(&ReadContext<'_>) -> Result<T, EngineError>,
     ) -> Result<T, EngineError> {
         self.state(&Budget::of_memory(u64::MAX), &Meter::default()).look(
             self.timestamp_ms,

@@ -6,10 +6,10 @@ use std::sync::Arc;
 use quorate_api::{Args, Reply, Spec};
 use quorate_engine::{EngineError, View};
 
-use super::{Keyspace, Open, refusal};
+use super::{Keyspace, OpenEntry, refusal};
 use crate::commands;
 use crate::context::budget::{Budget, Budgeted};
-use crate::context::reading::{Met, Reading};
+use crate::context::reading::{ReadContext, ReadStats};
 use crate::keyspace::frozen::{Frozen, StateRead};
 use crate::layout::revision::{Moment, revision, revision_after};
 use crate::store::usage::Usage;
@@ -72,7 +72,7 @@ impl Keyspace {
         &self,
         budget: &Budget,
         db: u8,
-        look: impl FnOnce(&Reading<'_>) -> Result<T, EngineError>,
+        look: impl FnOnce(&ReadContext<'_>) -> Result<T, EngineError>,
     ) -> Result<T, EngineError> {
         self.state(budget).look(self.timestamp_ms(), db, "", look)
     }
@@ -144,7 +144,7 @@ impl Keyspace {
 
     /// The revision of the state within the current entry.
     fn revision_within(&self) -> u64 {
-        let Open { moment, position } = self.entry();
+        let OpenEntry { moment, position } = self.entry();
         match position.checked_sub(1) {
             Some(last) => revision(moment.index, last),
             None => revision_after(moment.index - 1),
@@ -163,7 +163,7 @@ impl Keyspace {
     ) -> Result<Reply, EngineError> {
         let Moment { timestamp_ms: now_ms, seed, .. } = self.entry().moment;
         let reader = Budgeted::new(self.engine(), budget, self.store.meter(), &self.copies);
-        let reading = Reading {
+        let reading = ReadContext {
             reader: &reader,
             budgeted: &reader,
             copies: &self.copies,
@@ -177,7 +177,7 @@ impl Keyspace {
             is_replicated: true,
             usage,
             counts: None,
-            met: Met::default(),
+            met: ReadStats::default(),
         };
         let read = || reading.settle(commands::read(&reading, spec.id, args));
         let reply = self.store.meter().run(spec, args, read);
@@ -211,7 +211,7 @@ impl Keyspace {
         Frozen::new(view, databases, eviction, counts, timestamp_and_revision, draw)
     }
 
-    fn count(&self, met: &Met, db: u8, spec: &Spec, args: Args<'_>) {
+    fn count(&self, met: &ReadStats, db: u8, spec: &Spec, args: Args<'_>) {
         self.store.system.eviction.note_read(
             met.hits.get(),
             self.store.system.databases.get(),

@@ -8,7 +8,7 @@ use quorate_api::{ErrorCode, OwnedArgs, Reply, command};
 use quorate_engine::{Engine, EngineError};
 
 use super::*;
-use crate::testing::{Play, START_MS, audit, engine, hex, records, show, words};
+use crate::testing::{START_MS, TestKeyspace, audit, engine, hex, records, show, words};
 
 mod model;
 mod scan;
@@ -28,7 +28,7 @@ fn a_keyspace_can_be_sent_to_another_thread() {
 
 #[test]
 fn the_records_of_a_small_state_have_their_documented_bytes() {
-    let mut play = Play::default();
+    let mut play = TestKeyspace::default();
     play.run("SET foo bar PXAT 1700000000001");
     let engine = play.keyspace.engine();
     let others = [space(0x02), space(0x04), space(0x05)].map(|prefix| records(engine, &prefix));
@@ -76,7 +76,7 @@ fn a_read_within_an_entry_panics() {
 
 #[test]
 fn a_timestamp_never_goes_backwards() {
-    let mut play = Play::default();
+    let mut play = TestKeyspace::default();
     play.run("SET k v PX 100");
     play.now_ms -= 50_000;
     play.run("SET l v PX 100");
@@ -87,7 +87,7 @@ fn a_timestamp_never_goes_backwards() {
 
 #[test]
 fn a_read_that_crosses_an_expiry_requests_a_newer_timestamp() {
-    let mut play = Play::default();
+    let mut play = TestKeyspace::default();
     play.run("SET a v PX 100");
     play.run("SET b v PX 200");
     play.run("SET c v");
@@ -128,7 +128,7 @@ fn a_read_that_crosses_an_expiry_requests_a_newer_timestamp() {
 
 #[test]
 fn a_clock_behind_the_timestamp_does_not_revive_expired_keys() {
-    let mut play = Play::default();
+    let mut play = TestKeyspace::default();
     play.run("SET a v PX 100");
     play.now_ms += 100;
     play.entry(|_| ());
@@ -138,7 +138,7 @@ fn a_clock_behind_the_timestamp_does_not_revive_expired_keys() {
 
 #[test]
 fn commands_see_earlier_ones_of_their_entry_and_get_positions_of_their_own() {
-    let mut play = Play::default();
+    let mut play = TestKeyspace::default();
     let replies = play.entry(|keyspace| {
         ["SET k 1", "INCR k", "GET k", "REVISIONS k", "REVISIONS absent"].map(|line| {
             let (spec, args) = args(line);
@@ -155,7 +155,7 @@ fn commands_see_earlier_ones_of_their_entry_and_get_positions_of_their_own() {
 
 #[test]
 fn a_transaction_replies_with_a_list_and_one_error_undoes_nothing() {
-    let mut play = Play::default();
+    let mut play = TestKeyspace::default();
     let lines = ["SET a x", "INCR a", "SET b y", "GET a"].map(args);
     let calls = lines.iter().map(|(spec, args)| (0, *spec, args.as_args()));
     let reply = play.entry(|keyspace| keyspace.transact([], calls).unwrap());
@@ -166,7 +166,7 @@ fn a_transaction_replies_with_a_list_and_one_error_undoes_nothing() {
 
 #[test]
 fn a_transaction_whose_watch_fails_does_nothing() {
-    let mut play = Play::default();
+    let mut play = TestKeyspace::default();
     play.run("SET k 1");
     let watch = WatchRef { db: 0, key: b"k", revision: 5, seen: 1 << 40 };
     let (spec, args) = args("SET k 2");
@@ -178,7 +178,7 @@ fn a_transaction_whose_watch_fails_does_nothing() {
 
 #[test]
 fn a_command_that_is_rejected_before_it_runs_gets_an_error_reply() {
-    let mut play = Play::default();
+    let mut play = TestKeyspace::default();
     let (spec, args) = args("GET");
     let reply = play.entry(|keyspace| keyspace.apply(0, spec, args.as_args()).unwrap());
     assert_eq!(show(&reply), "(Err) wrong number of arguments for 'get' command");
@@ -192,13 +192,13 @@ fn a_command_that_is_rejected_before_it_runs_gets_an_error_reply() {
 
 #[test]
 fn the_nodes_own_records_survive_flushall_and_count_in_the_digest() {
-    let mut play = Play::default();
+    let mut play = TestKeyspace::default();
     play.entry(|keyspace| keyspace.system_put(b"members", Bytes::from_static(b"abc")).unwrap());
     play.run("SET k v");
     play.run("FLUSHALL");
     assert_eq!(play.keyspace.system_get(b"members").unwrap().unwrap().as_ref(), b"abc");
     assert_eq!(play.keyspace.system_get(b"member").unwrap(), None);
-    let mut other = Play::default();
+    let mut other = TestKeyspace::default();
     other.entry(|keyspace| keyspace.system_put(b"members", Bytes::from_static(b"abd")).unwrap());
     other.run("SET k v");
     other.run("FLUSHALL");
@@ -207,7 +207,7 @@ fn the_nodes_own_records_survive_flushall_and_count_in_the_digest() {
 
 #[test]
 fn databases_with_keys_are_listed() {
-    let mut play = Play::default();
+    let mut play = TestKeyspace::default();
     play.run("MSET a 1 b 2");
     play.run("EXPIRE a 10");
     play.say("SELECT 7");
@@ -227,7 +227,7 @@ fn an_engine_with_foreign_or_incomplete_records_is_reported_as_damaged() {
     foreign.write(7).unwrap();
     assert!(damaged(foreign).contains("entry 0, the engine's of 7"));
     for missing in [[0x01, 0x02], [0x01, 0x03], [0x01, 0x04]] {
-        let mut play = Play::default();
+        let mut play = TestKeyspace::default();
         play.run("SET k v");
         let mut copy = engine();
         for (key, value) in records(play.keyspace.engine(), &[]) {
@@ -242,7 +242,7 @@ fn an_engine_with_foreign_or_incomplete_records_is_reported_as_damaged() {
 
 #[test]
 fn kv_put_obeys_its_condition_and_returns_the_revision() {
-    let mut play = Play::default();
+    let mut play = TestKeyspace::default();
     let at = |index: u64| index << 20;
     for (line, expected) in [
         ("KV.GET k", "nil".to_owned()),
@@ -277,7 +277,7 @@ fn kv_put_obeys_its_condition_and_returns_the_revision() {
 
 #[test]
 fn a_request_that_is_sent_again_is_answered_from_the_table() {
-    let mut play = Play::default();
+    let mut play = TestKeyspace::default();
     let (spec, args) = args("INCR n");
     for _ in 0..3 {
         let reply = play.entry(|keyspace| {
@@ -299,7 +299,7 @@ fn a_request_that_is_sent_again_is_answered_from_the_table() {
 
 #[test]
 fn the_idempotency_table_survives_a_snapshot_and_forgets_after_its_window() {
-    let mut play = Play::default();
+    let mut play = TestKeyspace::default();
     play.entry(|keyspace| keyspace.once_after(b"me", 1, 42, &Reply::Ok).unwrap());
     let mut restore = crate::snapshot::Restore::new(engine());
     restore.feed(&play.snapshot()).unwrap();
@@ -318,7 +318,7 @@ fn the_idempotency_table_survives_a_snapshot_and_forgets_after_its_window() {
 
 #[test]
 fn an_export_ends_when_its_sink_breaks() {
-    let mut play = Play::default();
+    let mut play = TestKeyspace::default();
     play.run("SET k v");
     let exported = crate::snapshot::export(&*play.keyspace.view(), &mut |_| ControlFlow::Break(()));
     assert_eq!(exported.unwrap(), crate::snapshot::Exported::Stopped);

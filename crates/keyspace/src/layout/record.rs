@@ -159,29 +159,29 @@ impl Head {
     }
 }
 
-/// Splits a stored record into its header, its `Brief` and the offset of its payload.
+/// Splits a stored record into its header, its `RecordSummary` and the offset of its payload.
 #[inline]
-fn split(record: &Found<'_>) -> Option<(Head, Brief, usize)> {
+fn split(record: &Found<'_>) -> Option<(Head, RecordSummary, usize)> {
     let bytes = record.front();
     let mut decoder = Decoder::new(bytes);
     let head = Head::decode(&mut decoder)?;
     let payload = decoder.rest();
     // If the payload is too short for an object id, the record is damaged.
     let object = if head.is_spread { Some(Decoder::new(payload).u64()?) } else { None };
-    let brief = Brief::of(&head, object);
+    let brief = RecordSummary::of(&head, object);
     Some((head, brief, bytes.len() - payload.len()))
 }
 
 /// What a write must know about a record that it replaces or removes: the expiry times and the
 /// object ID, which locate the associated index and element records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Brief {
+pub(crate) struct RecordSummary {
     expire_ms: Option<u64>,
     object: Option<u64>,
     fields_expire_ms: Option<u64>,
 }
 
-impl Brief {
+impl RecordSummary {
     /// The summary of a record that has neither an expiry nor separate element records.
     pub(crate) const PLAIN: Self = Self { expire_ms: None, object: None, fields_expire_ms: None };
 
@@ -231,7 +231,7 @@ impl Brief {
 #[derive(Debug)]
 pub(crate) struct Record<'a> {
     head: Head,
-    brief: Brief,
+    brief: RecordSummary,
     payload_at: usize,
     bytes: Found<'a>,
 }
@@ -245,7 +245,7 @@ impl Record<'static> {
         debug_assert_eq!(bytes.len(), payload_at + payload_bytes, "the payload's announced length");
         Self {
             head,
-            brief: Brief::of_parts(&head, bytes.get(payload_at..).unwrap_or_default()),
+            brief: RecordSummary::of_parts(&head, bytes.get(payload_at..).unwrap_or_default()),
             payload_at,
             bytes: Found::Given(bytes.into()),
         }
@@ -272,7 +272,7 @@ impl<'a> Record<'a> {
     }
 
     /// Returns the summary that a write needs in order to replace this record.
-    pub(crate) fn brief(&self) -> &Brief {
+    pub(crate) fn brief(&self) -> &RecordSummary {
         &self.brief
     }
 

@@ -12,7 +12,7 @@ use crate::context::awaited::{AwaitedKind, BlockedOn};
 use crate::context::budget::Budget;
 use crate::context::number;
 use crate::context::patience::Patience;
-use crate::context::reading::Reading;
+use crate::context::reading::ReadContext;
 use crate::keyspace::frozen::StateRead;
 use crate::keyspace::{Keyspace, Read};
 use crate::types::{sorted_set, stream};
@@ -185,7 +185,7 @@ impl Keyspace {
         group: &[u8],
     ) -> Result<Option<u64>, EngineError> {
         const RECORDS_MAX: usize = 1024;
-        let first = |on: &Reading<'_>| stream::first_delivery_ms(on, key, group);
+        let first = |on: &ReadContext<'_>| stream::first_delivery_ms(on, key, group);
         self.look_quietly(&Budget::of_one(RECORDS_MAX), db, first)
     }
 
@@ -212,7 +212,7 @@ fn supply(state: &StateRead<'_>, (db, key): (u8, &[u8]), kind: &AwaitedKind, mos
         AwaitedKind::Elements => command::spec(Id::Llen),
         AwaitedKind::Members => command::spec(Id::Zcard),
         AwaitedKind::Entries(group) | AwaitedKind::EntriesOrIdle(group, _) => {
-            let supply = |on: &Reading<'_>| stream::supply(on, key, group, most);
+            let supply = |on: &ReadContext<'_>| stream::supply(on, key, group, most);
             return state.look(state.timestamp_ms, db, "", supply).unwrap_or(1);
         }
     };
@@ -230,7 +230,7 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
-    use crate::testing::Play;
+    use crate::testing::TestKeyspace;
 
     #[test]
     fn a_timeout_may_have_a_fraction_and_zero_waits_forever() {
@@ -269,7 +269,7 @@ mod tests {
     }
 
     /// Executes a blocking pop, and returns the command lines that undo the pop.
-    fn pop(play: &mut Play, line: &str) -> Vec<String> {
+    fn pop(play: &mut TestKeyspace, line: &str) -> Vec<String> {
         let call = quorate_api::OwnedCall::new(line.split(' ')).unwrap();
         let pop = quorate_api::delivery::Pop::of(0, call.spec, call.args.as_args()).unwrap();
         let popped = pop.popped(&play.run(line)).unwrap();
@@ -281,7 +281,7 @@ mod tests {
 
     #[test]
     fn returning_the_elements_of_any_blocking_pop_restores_its_keys() {
-        let mut play = Play::default();
+        let mut play = TestKeyspace::default();
         for number in 0..600 {
             play.run(&format!("RPUSH list {number}"));
             play.run(&format!("ZADD set {} {number}", f64::from(number) / 3.0));
@@ -319,7 +319,7 @@ mod tests {
             ("", "XCLAIM s g other 0 2-0 JUSTID", 1),
             ("", "XACK s g 1-0", 1),
         ] {
-            let mut play = Play::default();
+            let mut play = TestKeyspace::default();
             (1..=3).for_each(|n| drop(play.run(&format!("XADD s {n}-0 f v"))));
             play.run("XGROUP CREATE s g 0");
             let line = format!("XREADGROUP GROUP g c COUNT 2 BLOCK 0 {option}STREAMS s >");
@@ -340,7 +340,7 @@ mod tests {
             ("BRPOPLPUSH list other 0", "SET list text", "LLEN other", Reply::Int(1)),
             ("BZPOPMIN set 0", "ZADD set 2 job", "ZSCORE set job", Reply::Double(2.0)),
         ] {
-            let mut play = Play::default();
+            let mut play = TestKeyspace::default();
             play.run("RPUSH list job");
             play.run("ZADD set 1 job");
             let inverse = pop(&mut play, line).remove(0);
@@ -352,9 +352,9 @@ mod tests {
 
     #[test]
     fn many_consumers_of_a_lagging_group_are_served_at_a_time() {
-        let mut play = Play::default();
+        let mut play = TestKeyspace::default();
         play.run("XGROUP CREATE s g $ MKSTREAM");
-        let supply = |play: &Play, most| {
+        let supply = |play: &TestKeyspace, most| {
             play.keyspace.supply(0, b"s", &AwaitedKind::Entries((*b"g").into()), most)
         };
         assert_eq!(supply(&play, 1000), 0);

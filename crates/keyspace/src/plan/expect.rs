@@ -11,7 +11,7 @@ use quorate_api::{Args, CommandId as Id, Spec};
 
 use crate::keyspace::Keyspace;
 use crate::layout::{slot, space};
-use crate::store::chance::Chance;
+use crate::store::chance::SplitMix;
 use crate::store::hint::{EXPECTED_MAX, Hint};
 use crate::types::dictionary::Spread;
 use crate::types::{random, sorted_set};
@@ -90,7 +90,7 @@ impl Keyspace {
                 }
                 let before = set?;
                 set = Some(Spread { count: before.count.saturating_sub(1), ..before });
-                Some((before, Chance::new(seed)))
+                Some((before, SplitMix::new(seed)))
             });
         random::expect(self.engine(), pops);
     }

@@ -9,7 +9,7 @@ use quorate_api::shards::Slots;
 use quorate_api::slot::SLOTS;
 use quorate_engine::EngineError;
 
-use crate::context::reading::Reading;
+use crate::context::reading::ReadContext;
 use crate::generic::memory;
 use crate::keyspace::frozen::Frozen;
 use crate::layout::record::Record;
@@ -80,7 +80,7 @@ impl Frozen {
 }
 
 fn bytes_of_slot(
-    on: &Reading<'_>,
+    on: &ReadContext<'_>,
     slot: u16,
     is_included: impl Fn(&[u8], &Record<'_>) -> bool,
 ) -> Result<u128, EngineError> {

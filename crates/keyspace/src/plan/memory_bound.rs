@@ -204,11 +204,11 @@ mod tests {
     use quorate_api::{OwnedArgs, command};
 
     use super::*;
-    use crate::testing::Play;
+    use crate::testing::TestKeyspace;
 
     #[test]
     fn the_keys_of_a_very_long_command_are_not_looked_up() {
-        let play = Play::default();
+        let play = TestKeyspace::default();
         for (keys, expected) in [(KEYS_MAX - 1, 0), (KEYS_MAX, UNKNOWN)] {
             let args = OwnedArgs::new([vec!["SUNIONSTORE", "d"], vec!["s"; keys]].concat());
             let spec = command::spec(Id::Sunionstore);
@@ -219,7 +219,7 @@ mod tests {
 
     #[test]
     fn a_bound_is_derived_from_the_arguments_if_possible_and_otherwise_from_the_keys() {
-        let mut play = Play::default();
+        let mut play = TestKeyspace::default();
         let all: Vec<_> = (0..1000).map(|n| n.to_string()).collect();
         play.run(&format!("RPUSH l {}", all.join(" ")));
         (1..=1000).for_each(|n| drop(play.run(&format!("XADD x {n}-1 f v"))));

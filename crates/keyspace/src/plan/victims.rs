@@ -12,13 +12,13 @@ use std::collections::BTreeSet;
 use quorate_api::{EvictionOrder, EvictionPolicy};
 use quorate_engine::EngineError;
 
-use crate::context::reading::Reading;
+use crate::context::reading::ReadContext;
 use crate::generic::memory;
 use crate::keyspace::frozen::Frozen;
 use crate::layout::record::Record;
 use crate::layout::space;
 use crate::plan::victims::candidates::{Candidates, Drawn, Share, next_to_expire};
-use crate::store::chance::Chance;
+use crate::store::chance::SplitMix;
 use crate::store::eviction::Eviction;
 use crate::store::usage::KeyHash;
 
@@ -53,7 +53,7 @@ impl Frozen {
             let mut sample = Sample {
                 on,
                 eviction: self.eviction(),
-                chance: Chance::new(seed),
+                chance: SplitMix::new(seed),
                 ranked: Vec::new(),
                 bytes: 0,
             };
@@ -65,9 +65,9 @@ impl Frozen {
 
 /// Keys that the policy allows to evict.
 struct Sample<'a, 'r> {
-    on: &'a Reading<'r>,
+    on: &'a ReadContext<'r>,
     eviction: &'a Eviction,
-    chance: Chance,
+    chance: SplitMix,
     /// Coldness, a random tie-breaker, database and name of each key. A key may have been drawn
     /// twice.
     ranked: Vec<(Reverse<u64>, u64, u8, Vec<u8>)>,

@@ -6,9 +6,9 @@ use quorate_api::backup::Export;
 use quorate_rdb::{Item, Reader, Rebuild, Target, Version};
 
 use super::{RdbError, RdbFile};
-use crate::testing::Play;
+use crate::testing::TestKeyspace;
 
-fn file(play: &Play, target: Target) -> RdbFile {
+fn file(play: &TestKeyspace, target: Target) -> RdbFile {
     play.keyspace.rdb_file(Export { target, is_functions_only: false })
 }
 
@@ -20,8 +20,8 @@ fn bytes(mut file: RdbFile) -> Vec<u8> {
 
 /// Imports the keys in database 0 of `file` into a new keyspace. Also returns the databases and
 /// names of all other keys.
-fn imported(file: &[u8]) -> (Play, Vec<(u64, Vec<u8>)>) {
-    let (mut play, mut others) = (Play::in_format(3), Vec::new());
+fn imported(file: &[u8]) -> (TestKeyspace, Vec<(u64, Vec<u8>)>) {
+    let (mut play, mut others) = (TestKeyspace::in_format(3), Vec::new());
     let mut reader = Reader::new(file).unwrap();
     while let Some(item) = reader.next_item().unwrap() {
         let Item::Key(key) = item else { continue };
@@ -41,7 +41,7 @@ fn imported(file: &[u8]) -> (Play, Vec<(u64, Vec<u8>)>) {
 
 #[test]
 fn a_file_has_the_state_at_the_start_of_the_export_for_every_type_and_size() {
-    let mut play = Play::in_format(3);
+    let mut play = TestKeyspace::in_format(3);
     let many = |word: fn(u32) -> String| (1..=2500).map(word).collect::<Vec<_>>().join(" ");
     for (size, one, two) in [
         ("small", "a b".to_owned(), "1 a 2 b".to_owned()),
@@ -73,7 +73,7 @@ fn a_file_has_the_state_at_the_start_of_the_export_for_every_type_and_size() {
         assert!(!play.run(line).is_error(), "{line}");
     }
     let Reply::Array(keys) = play.run("KEYS *") else { panic!("no keys") };
-    let contents = |play: &mut Play| {
+    let contents = |play: &mut TestKeyspace| {
         let of_key = |key: &Reply| {
             let Reply::Bulk(key) = key else { panic!("{key:?}") };
             let key = key.escape_ascii();
@@ -94,9 +94,10 @@ fn a_file_has_the_state_at_the_start_of_the_export_for_every_type_and_size() {
 
 #[test]
 fn what_has_expired_is_left_out_and_only_fields_with_a_ttl_need_a_newer_version() {
-    let version =
-        |play: &Play| Reader::new(bytes(file(play, Target::Any)).as_slice()).unwrap().version();
-    let mut play = Play::in_format(3);
+    let version = |play: &TestKeyspace| {
+        Reader::new(bytes(file(play, Target::Any)).as_slice()).unwrap().version()
+    };
+    let mut play = TestKeyspace::in_format(3);
     for line in ["SET gone 1 PX 50", "HSET all a 1", "HSET some a 1 b 2"] {
         play.run(line);
     }

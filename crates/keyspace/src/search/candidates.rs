@@ -5,7 +5,7 @@ use std::ops::ControlFlow;
 use quorate_engine::{EngineError, Reader};
 use quorate_search::{Plan, WORDS_POSITION, WordTerms};
 
-use crate::context::reading::Reading;
+use crate::context::reading::ReadContext;
 use crate::layout::record::Record;
 use crate::layout::search_index::{Index, Schema};
 use crate::layout::search_state::{OVERSIZED_TERM, State, term};
@@ -71,7 +71,7 @@ pub(super) fn continue_if(condition: bool) -> ControlFlow<()> {
 /// Returns sorted, distinct keys that include all settled matches of `plan`, or `None` if the
 /// postings cannot narrow the search enough.
 pub(super) fn of_plan(
-    on: &Reading<'_>,
+    on: &ReadContext<'_>,
     state: &State,
     plan: &Plan,
 ) -> Result<Option<Vec<Vec<u8>>>, EngineError> {
@@ -93,7 +93,7 @@ pub(super) fn of_plan(
 /// Returns the *unsettled* keys, whose postings are outdated or incomplete: the queued keys and the
 /// oversized documents. The keys are sorted and distinct. The result is `None` for too many keys.
 pub(super) fn unsettled(
-    on: &Reading<'_>,
+    on: &ReadContext<'_>,
     state: &State,
 ) -> Result<Option<Vec<Vec<u8>>>, EngineError> {
     let mut list = List::new(on, state, BYTES_MAX);
@@ -105,7 +105,7 @@ pub(super) fn unsettled(
 /// Like [`unsettled`], but adds the keys that have expired or have an expired field. Their listings
 /// remain until housekeeping removes them.
 pub(super) fn unsettled_or_expired(
-    on: &Reading<'_>,
+    on: &ReadContext<'_>,
     Index { schema, state }: &Index,
 ) -> Result<Option<Vec<Vec<u8>>>, EngineError> {
     let Some(mut keys) = unsettled(on, state)? else { return Ok(None) };
@@ -136,7 +136,7 @@ pub(super) fn unsettled_or_expired(
 
 /// Returns the keys at the start of the queue: `count` keys, or fewer if the keys are long.
 pub(super) fn first_queued(
-    on: &Reading<'_>,
+    on: &ReadContext<'_>,
     state: &State,
     count: usize,
 ) -> Result<Vec<Vec<u8>>, EngineError> {
@@ -148,7 +148,7 @@ pub(super) fn first_queued(
 
 /// Returns up to `count` keys whose words are not indexed because the document is too large.
 pub(super) fn first_oversized(
-    on: &Reading<'_>,
+    on: &ReadContext<'_>,
     state: &State,
     count: usize,
 ) -> Result<Vec<Vec<u8>>, EngineError> {
@@ -163,14 +163,17 @@ pub(super) fn first_oversized(
 }
 
 /// Returns the distinct keys whose postings are outdated, or `None` if there are too many.
-pub(super) fn queued(on: &Reading<'_>, state: &State) -> Result<Option<Vec<Vec<u8>>>, EngineError> {
+pub(super) fn queued(
+    on: &ReadContext<'_>,
+    state: &State,
+) -> Result<Option<Vec<Vec<u8>>>, EngineError> {
     let mut list = List::new(on, state, BYTES_MAX);
     Ok(list.add_queue()?.then(|| list.into_distinct()))
 }
 
 /// A list of candidates. Each method that adds keys returns false if the keys exceed `bytes_max`.
 struct List<'a> {
-    on: &'a Reading<'a>,
+    on: &'a ReadContext<'a>,
     state: &'a State,
     keys: Vec<Vec<u8>>,
     bytes: usize,
@@ -178,7 +181,7 @@ struct List<'a> {
 }
 
 impl<'a> List<'a> {
-    fn new(on: &'a Reading<'a>, state: &'a State, bytes_max: usize) -> Self {
+    fn new(on: &'a ReadContext<'a>, state: &'a State, bytes_max: usize) -> Self {
         Self { on, state, keys: Vec::new(), bytes: 0, bytes_max }
     }
 

@@ -7,12 +7,12 @@ use quorate_json::{self as json, Number, Path, PrintOptions};
 use quorate_search::{Content, Row, Search};
 
 use super::document::hash_field;
-use crate::context::reading::Reading;
+use crate::context::reading::ReadContext;
 use crate::context::stop::{Outcome, Stop};
 use crate::layout::record::Record;
 use crate::layout::search_index::Schema;
 use crate::types::dictionary::{self, Dictionary};
-use crate::types::hash::{self, expiry::Gone};
+use crate::types::hash::{self, expiry::ExpiredFields};
 use crate::types::json::work::in_read;
 
 /// Where a returned field gets its value.
@@ -24,7 +24,7 @@ enum Source<'a> {
 
 /// The fields that a search returns, resolved against the schema.
 pub(super) struct Projection<'a> {
-    on: &'a Reading<'a>,
+    on: &'a ReadContext<'a>,
     content: &'a Content,
     /// Each field's name in the reply, with its source.
     fields: Vec<(&'a [u8], Source<'a>)>,
@@ -32,7 +32,7 @@ pub(super) struct Projection<'a> {
 
 impl<'a> Projection<'a> {
     pub(super) fn new(
-        on: &'a Reading<'a>,
+        on: &'a ReadContext<'a>,
         schema: &'a Schema,
         search: &'a Search<'_>,
     ) -> Result<Self, Stop> {
@@ -104,7 +104,7 @@ impl<'a> Projection<'a> {
             }
             Source::HashField(name) => {
                 let fields = Dictionary::of(self.on.reader, record)?;
-                let found = hash_field(&fields, Some(&Gone::of(self.on, record)), name)?;
+                let found = hash_field(&fields, Some(&ExpiredFields::of(self.on, record)), name)?;
                 Ok(found.map(|value| dictionary::reply(&value, self.on.copies)))
             }
             Source::Path(path) => {

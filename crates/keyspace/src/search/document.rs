@@ -10,7 +10,7 @@ use quorate_search::{Document, Error, ErrorKind, Field, Interrupt, Value, Values
 use crate::layout::record::Record;
 use crate::layout::search_index::Schema;
 use crate::types::dictionary::Dictionary;
-use crate::types::hash::expiry::Gone;
+use crate::types::hash::expiry::ExpiredFields;
 
 /// Lookups are counted in the units of [`json::Budget`]: a visit to a value, or this many bytes.
 const UNIT_BYTES: usize = 32;
@@ -34,7 +34,7 @@ enum Source<'a> {
 
 struct Hash<'a> {
     fields: Dictionary<'a>,
-    expired: Option<Gone<'a>>,
+    expired: Option<ExpiredFields<'a>>,
     /// The values that have been read, by the field's position in the schema.
     values: Vec<OnceCell<Option<Found<'a>>>>,
 }
@@ -45,7 +45,7 @@ impl<'a> Stored<'a> {
         reader: &'a dyn Reader,
         schema: &'a Schema,
         record: &'a Record<'_>,
-        expired: Option<Gone<'a>>,
+        expired: Option<ExpiredFields<'a>>,
         records_max: u64,
     ) -> Result<Self, EngineError> {
         let count = schema.definition.fields().len();
@@ -128,7 +128,7 @@ impl Document for Stored<'_> {
 /// Returns the value of a hash field that exists and has not `expired`.
 pub(super) fn hash_field<'a>(
     fields: &Dictionary<'a>,
-    expired: Option<&Gone<'_>>,
+    expired: Option<&ExpiredFields<'_>>,
     name: &[u8],
 ) -> Result<Option<Found<'a>>, EngineError> {
     match expired {

@@ -7,7 +7,7 @@ use quorate_search::{Algorithm, Element, Field, FieldKind, Metric, Sortable, Sto
 
 use super::listing::{Indexed, Listing};
 use super::{candidates, find};
-use crate::context::reading::Reading;
+use crate::context::reading::ReadContext;
 use crate::context::stop::{Outcome, wrong_arity};
 use crate::layout::search_index::Index;
 use crate::layout::search_state::{State, WORDS_FORMAT};
@@ -23,7 +23,7 @@ const UNUSED_STATISTICS: &str = "max_doc_id num_terms num_records inverted_sz_mb
     offsets_per_term_avg offset_bits_per_record_avg";
 
 /// `FT._LIST`: returns the indexes whose keys the user may read.
-pub(super) fn list(on: &Reading<'_>, request: &Request<'_>) -> Outcome {
+pub(super) fn list(on: &ReadContext<'_>, request: &Request<'_>) -> Outcome {
     if !request.arguments.is_empty() {
         return Ok(wrong_arity(on.name));
     }
@@ -38,7 +38,7 @@ pub(super) fn list(on: &Reading<'_>, request: &Request<'_>) -> Outcome {
 }
 
 /// FT.INFO index.
-pub(super) fn info(on: &Reading<'_>, request: &Request<'_>) -> Outcome {
+pub(super) fn info(on: &ReadContext<'_>, request: &Request<'_>) -> Outcome {
     if request.arguments.len() != 1 {
         return Ok(wrong_arity(on.name));
     }
@@ -83,7 +83,7 @@ pub(super) fn info(on: &Reading<'_>, request: &Request<'_>) -> Outcome {
 }
 
 /// Returns the state with counts that include the queued keys, or `None` if the queue is too long.
-fn current_counts(on: &Reading<'_>, index: &Index) -> Result<Option<State>, EngineError> {
+fn current_counts(on: &ReadContext<'_>, index: &Index) -> Result<Option<State>, EngineError> {
     // The counts do not depend on the words, which would cost the most work.
     let mut state = State { words: None, ..index.state.clone() };
     let Some(keys) = candidates::queued(on, &state)? else { return Ok(None) };

@@ -15,7 +15,7 @@ use quorate_search::is_indexable;
 use super::document::Stored;
 use super::drop_step::{MARKER, STEP_FORMAT};
 use super::{authorize, candidates, find};
-use crate::context::applying::Applying;
+use crate::context::applying::WriteContext;
 use crate::context::stop::{Outcome, Stop};
 use crate::layout::codec::put_slice;
 use crate::layout::record::Record;
@@ -33,7 +33,7 @@ const STEP_BYTES: usize = 8 * 1024 * 1024;
 const STEP_RECORDS: u64 = 32 * 1024;
 
 /// FT.CREATE index [option ...] SCHEMA field [field ...].
-pub(super) fn create(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
+pub(super) fn create(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
     let request = Request::parse(args);
     let (name, arguments) = request.arguments.split_first().ok_or_else(Reply::syntax)?;
     let is_current = on.store.format() >= WORDS_FORMAT;
@@ -66,7 +66,7 @@ pub(super) fn create(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
     Ok(Reply::Ok)
 }
 
-fn check_conflicts(on: &Applying<'_>, schema: &Schema) -> Result<(), Reply> {
+fn check_conflicts(on: &WriteContext<'_>, schema: &Schema) -> Result<(), Reply> {
     let indexes = on.store.indexes().all();
     let same_name = indexes.iter().find(|index| index.schema.record_name == schema.record_name);
     if same_name.is_some_and(|index| !index.state.is_foreign) {
@@ -109,7 +109,7 @@ fn overlaps_too_often(indexes: &[Index], new: &Schema) -> bool {
 
 /// FT.DROPINDEX index \[DD\], or one [step](super::DropStep) of that command. Only the last step
 /// drops the index. Earlier steps reply with the next position: the index's object ID and a key.
-pub(super) fn drop_index(on: &mut Applying<'_>, request: &Request<'_>) -> Outcome {
+pub(super) fn drop_index(on: &mut WriteContext<'_>, request: &Request<'_>) -> Outcome {
     let index = find(on.store.indexes(), on.db, request)?.ok_or_else(unknown_index)?;
     let schema = Arc::clone(&index.schema);
     let object = index.state.object.to_be_bytes();
@@ -152,7 +152,7 @@ struct Documents {
 /// Finds all valid documents, or only the documents of the step that begins at `step_start`. As in
 /// Redis, DD keeps all other keys.
 fn documents(
-    on: &Applying<'_>,
+    on: &WriteContext<'_>,
     schema: &Schema,
     step_start: Option<&[u8]>,
 ) -> Result<Documents, Stop> {
@@ -189,7 +189,7 @@ fn documents(
 /// Validates a document as a search does, and subtracts the work from `records_left`. The
 /// document's listing does not suffice, because indexing stops early in a large document.
 fn is_valid(
-    on: &Applying<'_>,
+    on: &WriteContext<'_>,
     schema: &Schema,
     record: &Record<'_>,
     records_left: &mut u64,

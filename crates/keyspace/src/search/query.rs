@@ -11,11 +11,11 @@ use quorate_search::{Document, Error, ErrorKind, Search, Work};
 use super::content::Projection;
 use super::document::Stored;
 use super::{find, statistics, traversal};
-use crate::context::reading::Reading;
+use crate::context::reading::ReadContext;
 use crate::context::stop::{Outcome, Stop};
 use crate::layout::record::Record;
 use crate::layout::search_index::{Index, Schema};
-use crate::types::hash::expiry::Gone;
+use crate::types::hash::expiry::ExpiredFields;
 
 /// Returns the TIMEOUT of a request with these `commands`. A transaction has the sum of its
 /// timeouts, if each of its searches has one. The keyspace has no clock, so the caller enforces the
@@ -31,7 +31,7 @@ pub fn search_timeout(commands: &mut dyn Iterator<Item = (&Spec, Args<'_>)>) -> 
 }
 
 /// FT.SEARCH index query [option ...].
-pub(super) fn search(on: &Reading<'_>, request: &Request<'_>) -> Outcome {
+pub(super) fn search(on: &ReadContext<'_>, request: &Request<'_>) -> Outcome {
     let index = find(&on.databases.indexes, on.db, request)?.ok_or_else(no_such_index)?;
     let arguments = request.arguments.get(1..).unwrap_or_default();
     let search = Search::parse(&index.schema.definition, arguments).map_err(|it| stop(&it))?;
@@ -54,7 +54,7 @@ fn stop(error: &Error) -> Stop {
     }
 }
 
-fn execute(on: &Reading<'_>, index: &Index, search: &Search<'_>) -> Outcome {
+fn execute(on: &ReadContext<'_>, index: &Index, search: &Search<'_>) -> Outcome {
     let projection = Projection::new(on, &index.schema, search)?;
     let statistics = statistics::complete(on, index, search)?;
     let results = traversal::run(on, index, search, &statistics)?;
@@ -73,10 +73,10 @@ fn execute(on: &Reading<'_>, index: &Index, search: &Search<'_>) -> Outcome {
 /// Runs `test` on the document in `record`, and charges the work to the read's budget. Returns the
 /// result and that work in records.
 pub(super) fn evaluate<'a, T>(
-    on: &'a Reading<'a>,
+    on: &'a ReadContext<'a>,
     schema: &'a Schema,
     record: &'a Record<'_>,
-    expired: Option<Gone<'a>>,
+    expired: Option<ExpiredFields<'a>>,
     test: impl FnOnce(&dyn Document, &mut Work) -> Result<T, Error>,
 ) -> Result<(T, u64), Stop> {
     on.budgeted.check_interrupt()?;

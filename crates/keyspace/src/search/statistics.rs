@@ -13,7 +13,7 @@ use quorate_search::{Plan, Search, Statistics, TermFormat};
 use super::candidates;
 use super::listing::Listing;
 use super::query::evaluate;
-use crate::context::reading::Reading;
+use crate::context::reading::ReadContext;
 use crate::context::stop::Stop;
 use crate::layout::record::Record;
 use crate::layout::search_index::Index;
@@ -30,7 +30,7 @@ const RECORDS_MAX: u64 = 64 * 1024;
 const LISTED_TERM_STEPS: usize = 8;
 
 pub(super) fn complete(
-    on: &Reading<'_>,
+    on: &ReadContext<'_>,
     index: &Index,
     search: &Search<'_>,
 ) -> Result<Statistics, Stop> {
@@ -68,7 +68,7 @@ pub(super) fn complete(
 
 /// Returns the first of the keys whose words may be missing from the statistics, or outdated.
 fn unindexed_keys(
-    on: &Reading<'_>,
+    on: &ReadContext<'_>,
     index: &Index,
     unscanned_max: usize,
 ) -> Result<BTreeSet<Vec<u8>>, EngineError> {

@@ -9,31 +9,31 @@ use quorate_api::{OwnedArgs, Reply};
 use super::Indexing;
 use crate::layout::space;
 use crate::snapshot::Restore;
-use crate::testing::{Dice, Play, audit, engine, records, show, words};
+use crate::testing::{Dice, TestKeyspace, audit, engine, records, show, words};
 
 const HASHES: &str = "FT.CREATE h PREFIX 2 a: b: SCHEMA g TAG n NUMERIC";
 const DOCUMENTS: &str = "FT.CREATE j ON JSON SCHEMA $[0] AS g TAG $[1] AS n NUMERIC";
 
-fn with(lines: &[&str]) -> Play {
-    let mut play = Play::in_format(5);
+fn with(lines: &[&str]) -> TestKeyspace {
+    let mut play = TestKeyspace::in_format(5);
     for line in lines {
         assert!(!play.run(line).is_error(), "{line}");
     }
     play
 }
 
-fn index_while(play: &mut Play, is_full: bool) {
+fn index_while(play: &mut TestKeyspace, is_full: bool) {
     let limits = Indexing { records_max: 500, is_full, pauses_upgrades: false };
     while play.keyspace.has_index_work(limits) {
         play.entry(|keyspace| keyspace.update_indexes(limits).unwrap());
     }
 }
 
-fn finish_indexing(play: &mut Play) {
+fn finish_indexing(play: &mut TestKeyspace) {
     index_while(play, false);
 }
 
-fn restart(play: &mut Play) {
+fn restart(play: &mut TestKeyspace) {
     let mut restore = Restore::new(engine());
     restore.feed(&play.snapshot()).unwrap();
     let restored = restore.finish().unwrap();

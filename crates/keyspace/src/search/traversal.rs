@@ -19,13 +19,13 @@ use quorate_search::{Collector, Results, Search, Statistics, TermFormat, Walk};
 use super::candidates::{self, continue_if};
 use super::listing::Listing;
 use super::query::evaluate;
-use crate::context::reading::Reading;
+use crate::context::reading::ReadContext;
 use crate::context::stop::Stop;
 use crate::layout::record::Record;
 use crate::layout::search_index::Index;
 use crate::layout::search_state::term;
 use crate::layout::space;
-use crate::types::hash::expiry::Gone;
+use crate::types::hash::expiry::ExpiredFields;
 
 /// A walk of numbers remembers the keys that it has offered. Beyond this size, the search scans.
 const WALKED_BYTES_MAX: usize = 8 * 1024 * 1024;
@@ -36,7 +36,7 @@ const UNCHECKED_BYTES_MAX: usize = 256 * 1024;
 
 /// Executes a search whose `statistics` are complete.
 pub(super) fn run(
-    on: &Reading<'_>,
+    on: &ReadContext<'_>,
     index: &Index,
     search: &Search<'_>,
     statistics: &Statistics,
@@ -73,7 +73,7 @@ pub(super) fn run(
 }
 
 struct Traversal<'a> {
-    on: &'a Reading<'a>,
+    on: &'a ReadContext<'a>,
     index: &'a Index,
     collector: Collector<'a>,
     /// The keys that their sketches have not excluded so far, each with its least distance.
@@ -89,7 +89,7 @@ impl Traversal<'_> {
     fn offer(&mut self, key: &[u8], record: &Record<'_>) -> Result<(), Stop> {
         let Self { on, index, collector, .. } = self;
         if record.kind() == index.schema.kind() && on.visible(record) {
-            let expired = Some(Gone::of(on, record));
+            let expired = Some(ExpiredFields::of(on, record));
             evaluate(on, &index.schema, record, expired, |document, work| {
                 collector.offer(key, document, work)
             })?;

@@ -6,10 +6,10 @@ use std::ops::ControlFlow;
 use quorate_engine::EngineFactory as _;
 
 use super::*;
-use crate::testing::{Play, engine, hex};
+use crate::testing::{TestKeyspace, engine, hex};
 
-fn some_state() -> Play {
-    let mut play = Play::default();
+fn some_state() -> TestKeyspace {
+    let mut play = TestKeyspace::default();
     for number in 0..50 {
         play.run(&format!("SET key:{number} {}", "v".repeat(number * 10)));
     }
@@ -35,8 +35,8 @@ fn refused(stream: &[u8]) -> String {
 
 #[test]
 fn a_census_leaves_out_listed_caches_and_shows_a_flush_but_not_a_swap_as_a_new_database() {
-    let mut play = Play::in_format(5);
-    let census = |play: &mut Play| {
+    let mut play = TestKeyspace::in_format(5);
+    let census = |play: &mut TestKeyspace| {
         let databases = Census::of(&play.snapshot()).unwrap().databases;
         assert_eq!(databases, play.keyspace.database_census());
         databases
@@ -70,7 +70,7 @@ fn the_start_of_a_stream_counts_its_keys() {
 
 #[test]
 fn a_stream_has_its_documented_frame() {
-    let mut play = Play::default();
+    let mut play = TestKeyspace::default();
     play.run("SET k v");
     let stream = play.snapshot();
     let text = hex(&stream);
@@ -88,7 +88,7 @@ fn pieces_may_be_of_any_size() {
         assert_eq!(keyspace.digest(), play.keyspace.digest());
         assert_eq!(keyspace.applied(), play.keyspace.applied());
         assert_eq!(keyspace.timestamp_ms(), play.keyspace.timestamp_ms());
-        let again = Play { keyspace, ..Play::default() };
+        let again = TestKeyspace { keyspace, ..TestKeyspace::default() };
         assert!(again.snapshot() == stream);
     }
 }
@@ -107,7 +107,7 @@ fn an_export_piece_by_piece_is_the_same_stream() {
 
 #[test]
 fn large_values_are_exported_in_one_piece_and_restored() {
-    let mut play = Play::default();
+    let mut play = TestKeyspace::default();
     play.run("SETRANGE large 1000000 x");
     play.run("SET small v");
     let mut longest = 0;
@@ -120,7 +120,7 @@ fn large_values_are_exported_in_one_piece_and_restored() {
     assert_eq!((records, bytes), (8, stream.len() as u64));
     assert!(longest > 1_000_000);
     let keyspace = restore(&stream, 1500).expect("restored");
-    let mut again = Play { keyspace, ..Play::default() };
+    let mut again = TestKeyspace { keyspace, ..TestKeyspace::default() };
     assert_eq!(again.say("STRLEN large"), "1000001");
 }
 
@@ -133,12 +133,15 @@ fn fields_that_expire_and_long_names_of_elements_are_restored() {
         "ZADD sorted 1 LONG",
         "XGROUP CREATE stream LONG $ MKSTREAM",
     ] {
-        let mut play = Play::default();
+        let mut play = TestKeyspace::default();
         play.run("HSET hash field value");
         assert!(!play.run(&line.replace("LONG", &"n".repeat(300_000))).is_error(), "{line}");
         let stream = play.snapshot();
         let keyspace = restore(&stream, 65_536).expect(line);
-        assert!(Play { keyspace, ..Play::default() }.snapshot() == stream, "{line}");
+        assert!(
+            TestKeyspace { keyspace, ..TestKeyspace::default() }.snapshot() == stream,
+            "{line}"
+        );
     }
 }
 
@@ -191,7 +194,7 @@ fn a_restore_replaces_what_the_engine_held() {
     dirty.write(99).unwrap();
     let mut restore = Restore::new(dirty);
     restore.feed(&stream).unwrap();
-    let again = Play { keyspace: restore.finish().unwrap(), ..Play::default() };
+    let again = TestKeyspace { keyspace: restore.finish().unwrap(), ..TestKeyspace::default() };
     assert!(again.snapshot() == stream);
 }
 
@@ -249,14 +252,14 @@ fn a_sieve_refuses_what_a_restore_refuses() {
         assert_eq!(sifted, restored, "byte {at}");
     }
     // System records without any key are a valid state, too.
-    let mut bare = Play::default();
+    let mut bare = TestKeyspace::default();
     bare.entry(|_| ());
     assert!(sift(&bare.snapshot()).is_ok());
 }
 
 #[test]
 fn a_restore_to_the_disk_needs_memory_for_a_flush_and_not_for_the_state() {
-    let mut play = Play::default();
+    let mut play = TestKeyspace::default();
     for number in 0..300 {
         play.run(&format!("SETRANGE key:{number} 150000 x"));
     }

@@ -10,10 +10,10 @@ pub(crate) fn seed_of_write(seed: u64, revision: u64) -> u64 {
 
 /// SplitMix64 (Steele, Lea and Flood 2014).
 #[derive(Debug)]
-pub(crate) struct Chance(u64);
+pub(crate) struct SplitMix(u64);
 
-impl Chance {
-    /// A generator for a command, see [`crate::context::reading::Reading::random`].
+impl SplitMix {
+    /// A generator for a command, see [`crate::context::reading::ReadContext::random`].
     pub(crate) fn new(seed: u64) -> Self {
         Self(seed)
     }

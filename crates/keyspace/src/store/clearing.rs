@@ -5,8 +5,8 @@ use std::ops::ControlFlow;
 
 use quorate_engine::EngineError;
 
-use super::{Elements, Place, Store};
-use crate::layout::record::Brief;
+use super::{Elements, KeyLocation, Store};
+use crate::layout::record::RecordSummary;
 use crate::layout::space::KeyBuf;
 
 impl Store {
@@ -35,8 +35,8 @@ impl Store {
     /// Removes the foreign key `old`. No watch can name it here, so it leaves no tombstone.
     pub(crate) fn remove_foreign(
         &mut self,
-        place: &Place<'_>,
-        old: &Brief,
+        place: &KeyLocation<'_>,
+        old: &RecordSummary,
     ) -> Result<(), EngineError> {
         self.take_away(place, old, Elements::Drop, None)
     }

@@ -4,8 +4,8 @@
 use quorate_api::Kind;
 use quorate_engine::{Engine, EngineError, Patch, Reader};
 
-use super::{Elements, Place, Store};
-use crate::layout::record::{Brief, Head, Record};
+use super::{Elements, KeyLocation, Store};
+use crate::layout::record::{Head, Record, RecordSummary};
 use crate::layout::space::damaged;
 use crate::store::long_hash::Changed;
 use crate::store::meter::records_in;
@@ -42,7 +42,7 @@ impl Store {
     /// expiry only if [`Store::can_replace_head`] allows it.
     pub(crate) fn splice(
         &mut self,
-        place: &Place<'_>,
+        place: &KeyLocation<'_>,
         old: Record<'static>,
         head: Head,
         patches: &[Patch<'_>],
@@ -50,7 +50,7 @@ impl Store {
         let (brief, before) = (*old.brief(), *old.head());
         // Drop the reference first, or the engine would copy the shared value before patching it.
         drop(old);
-        self.make_space(place, Some(&brief), &Brief::of_whole(head))?;
+        self.make_space(place, Some(&brief), &RecordSummary::of_whole(head))?;
         self.patch(place, &before, head, patches)
     }
 
@@ -58,9 +58,9 @@ impl Store {
     /// [`Store::can_replace_head`] must allow that.
     pub(crate) fn move_long(
         &mut self,
-        [from, to]: [&Place<'_>; 2],
+        [from, to]: [&KeyLocation<'_>; 2],
         old: Record<'static>,
-        replaced: Option<&Brief>,
+        replaced: Option<&RecordSummary>,
         head: Head,
     ) -> Result<(), EngineError> {
         let (brief, before) = (*old.brief(), *old.head());
@@ -76,7 +76,7 @@ impl Store {
     /// payload.
     fn patch(
         &mut self,
-        place: &Place<'_>,
+        place: &KeyLocation<'_>,
         before: &Head,
         head: Head,
         patches: &[Patch<'_>],
@@ -91,7 +91,7 @@ impl Store {
         } else {
             self.patch_and_hash(key, [before.revision, head.revision], &all)?;
         }
-        self.mark(place, Brief::of_whole(head));
+        self.mark(place, RecordSummary::of_whole(head));
         Ok(())
     }
 

@@ -158,7 +158,7 @@ fn hash_of(sums: &[Words], bytes: &[u8]) -> u64 {
 
 /// The cached block sums of one value.
 #[derive(Debug)]
-struct Known {
+struct CachedSums {
     key: Box<[u8]>,
     /// The revision of the value's record, which identifies the content.
     revision: u64,
@@ -181,7 +181,7 @@ pub(crate) struct Changed {
 #[derive(Debug, Default)]
 pub(crate) struct LongHashes {
     /// The cached values, in the order of their last changes.
-    known: Vec<Known>,
+    known: Vec<CachedSums>,
 }
 
 impl LongHashes {
@@ -190,7 +190,7 @@ impl LongHashes {
         let known = self.known.iter().position(|known| *known.key == *key);
         let mut known = match known.map(|at| self.known.remove(at)) {
             Some(known) if known.revision == changed.from => known,
-            _ => Known { key: key.into(), revision: 0, sums: Vec::new() },
+            _ => CachedSums { key: key.into(), revision: 0, sums: Vec::new() },
         };
         known.revision = changed.to;
         let blocks = bytes.as_chunks().0;
@@ -213,7 +213,7 @@ impl LongHashes {
 
     fn forget_old(&mut self) {
         let mut blocks = 0;
-        let fits = |known: &&Known| {
+        let fits = |known: &&CachedSums| {
             blocks += known.sums.len();
             blocks <= BLOCKS_MAX
         };

@@ -57,14 +57,14 @@ impl OnceTable {
 
 /// One request's entry in the table's arrival order: the request's timestamp, and the key of its
 /// record.
-struct Remembered {
+struct RequestRecord {
     number: u64,
     timestamp_ms: u64,
     bytes: u64,
     key: Vec<u8>,
 }
 
-impl Remembered {
+impl RequestRecord {
     fn encode(&self) -> Vec<u8> {
         let mut bytes = Vec::with_capacity(16 + self.key.len());
         bytes.extend_from_slice(&self.timestamp_ms.to_be_bytes());
@@ -134,7 +134,7 @@ pub(crate) fn after(
     }
     value.shrink_to_fit();
     let bytes = length(key.as_slice()) + length(&value);
-    let remembered = Remembered { number, timestamp_ms, bytes, key: key.as_slice().to_vec() };
+    let remembered = RequestRecord { number, timestamp_ms, bytes, key: key.as_slice().to_vec() };
     store.put(key.as_slice(), value.into())?;
     store.put(system_space::once_order_key(number).as_slice(), remembered.encode().into())?;
     let table = store.system.once.change();
@@ -156,7 +156,7 @@ pub(crate) fn copy(from: &Store, number: u64, to: &mut Store) -> Result<usize, E
     let order = system_space::once_order_key(number);
     let stored = from.engine().get(order.as_slice())?;
     let stored = stored.ok_or_else(|| damaged("idempotency order"))?;
-    let remembered = Remembered::decode(order.as_slice(), &stored)?;
+    let remembered = RequestRecord::decode(order.as_slice(), &stored)?;
     let mut key = KeyBuf::EMPTY;
     key.push(&remembered.key);
     let record = from.engine().get(key.as_slice())?;
@@ -194,17 +194,17 @@ fn length(bytes: &[u8]) -> u64 {
 
 /// The oldest remembered request. Requests are numbered without gaps, and only the oldest is ever
 /// removed. Its key is therefore known, and no search is needed.
-fn oldest(store: &Store) -> Result<Option<Remembered>, EngineError> {
+fn oldest(store: &Store) -> Result<Option<RequestRecord>, EngineError> {
     let OnceTable { records, next, .. } = *store.system.once.get();
     if records == 0 {
         return Ok(None);
     }
     let key = system_space::once_order_key(next.saturating_sub(records));
     let stored = store.engine().get(key.as_slice())?;
-    stored.map(|stored| Remembered::decode(key.as_slice(), &stored)).transpose()
+    stored.map(|stored| RequestRecord::decode(key.as_slice(), &stored)).transpose()
 }
 
-fn forget(store: &mut Store, remembered: &Remembered) -> Result<(), EngineError> {
+fn forget(store: &mut Store, remembered: &RequestRecord) -> Result<(), EngineError> {
     store.delete(&remembered.key)?;
     store.delete(system_space::once_order_key(remembered.number).as_slice())?;
     let table = store.system.once.change();
@@ -214,8 +214,9 @@ fn forget(store: &mut Store, remembered: &Remembered) -> Result<(), EngineError>
 }
 
 /// The oldest request, if it is outside of the window at `now_ms`.
-fn overdue(store: &Store, now_ms: u64) -> Result<Option<Remembered>, EngineError> {
-    let is_out = |oldest: &Remembered| oldest.timestamp_ms.saturating_add(ONCE_WINDOW_MS) <= now_ms;
+fn overdue(store: &Store, now_ms: u64) -> Result<Option<RequestRecord>, EngineError> {
+    let is_out =
+        |oldest: &RequestRecord| oldest.timestamp_ms.saturating_add(ONCE_WINDOW_MS) <= now_ms;
     Ok(oldest(store)?.filter(is_out))
 }
 

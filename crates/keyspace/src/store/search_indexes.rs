@@ -3,7 +3,7 @@
 use quorate_api::shards::KeySet;
 use quorate_engine::EngineError;
 
-use super::{Place, Store};
+use super::{KeyLocation, Store};
 use crate::layout::search_index::{Index, Indexes};
 use crate::layout::search_state::State;
 use crate::layout::system_space;
@@ -57,7 +57,10 @@ impl Store {
     /// Makes the key at `place` a candidate of every search until its postings are updated. This
     /// reads no record, so the cost of a write does not depend on the size of the document.
     #[inline(never)]
-    pub(super) fn queue_for_indexing(&mut self, place: &Place<'_>) -> Result<(), EngineError> {
+    pub(super) fn queue_for_indexing(
+        &mut self,
+        place: &KeyLocation<'_>,
+    ) -> Result<(), EngineError> {
         let indexes = self.indexes().clone();
         for index in indexes.all().iter().filter(|index| index.schema.covers(place.db, place.key)) {
             let record = index.state.queue_key(index.state.generation + 1, place.key);

@@ -18,7 +18,7 @@ use std::time::Duration;
 use quorate_api::EvictionSettings;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use crate::store::chance::Chance;
+use crate::store::chance::SplitMix;
 
 const BUCKET_CELLS: usize = 8;
 const CELLS_MIN: usize = 1024;
@@ -184,7 +184,7 @@ impl Usage {
             let counter = self.counter_of(old);
             let factor = u64::from(self.log_factor.load(Relaxed));
             let odds = u64::from(counter.saturating_sub(COUNTER_NEW)) * factor + 1;
-            let mut chance = Chance::new(self.draws.fetch_add(1, Relaxed));
+            let mut chance = SplitMix::new(self.draws.fetch_add(1, Relaxed));
             counter.saturating_add(u8::from(chance.below(odds) == 0))
         });
         let new = self.used_now(hash, counter);

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use quorate_api::backup::HISTORY_BYTES_MAX;
 use quorate_api::{Args, Reply};
 
-use crate::context::applying::Applying;
+use crate::context::applying::WriteContext;
 use crate::context::number;
 use crate::context::stop::Outcome;
 use crate::layout::system_space;
@@ -20,7 +20,7 @@ pub(crate) fn parts(stored: &[u8]) -> (u64, &[u8]) {
 
 /// BACKUP.RECORD version not-before content: replaces the record if it has that version and the
 /// entry's timestamp is at least `not-before`. Returns whether it did, and that timestamp.
-pub(crate) fn record(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
+pub(crate) fn record(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
     let number = |at| number::parse_u64(args.at(at)).ok_or_else(Reply::not_an_integer);
     let (version, not_before_ms, content) = (number(1)?, number(2)?, args.at(3));
     if content.len() > HISTORY_BYTES_MAX {
@@ -39,9 +39,9 @@ pub(crate) fn record(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::{Play, audit};
+    use crate::testing::{TestKeyspace, audit};
 
-    fn replaces(play: &mut Play, args: &str) -> bool {
+    fn replaces(play: &mut TestKeyspace, args: &str) -> bool {
         let Reply::Array(reply) = play.run(&format!("BACKUP.RECORD {args}")) else { panic!() };
         assert_eq!(reply[1], Reply::Int(play.keyspace.timestamp_ms().cast_signed()));
         reply[0] == Reply::Int(1)
@@ -49,7 +49,7 @@ mod tests {
 
     #[test]
     fn of_two_members_that_saw_the_same_record_only_one_replaces_it() {
-        let mut play = Play::in_format(3);
+        let mut play = TestKeyspace::in_format(3);
         assert!(replaces(&mut play, "0 0 first"));
         assert!(!replaces(&mut play, "0 0 second"));
         assert_eq!(play.keyspace.backups(), (1, &b"first"[..]));
@@ -57,7 +57,7 @@ mod tests {
 
     #[test]
     fn a_member_whose_clock_is_ahead_cannot_begin_early() {
-        let mut play = Play::in_format(3);
+        let mut play = TestKeyspace::in_format(3);
         let args = format!("0 {} mine", play.now_ms + 5000);
         assert!(!replaces(&mut play, &args));
         play.say("wait 5000");
@@ -66,7 +66,7 @@ mod tests {
 
     #[test]
     fn the_record_is_no_key_and_outlasts_a_flush_and_a_snapshot() {
-        let mut play = Play::in_format(3);
+        let mut play = TestKeyspace::in_format(3);
         assert!(replaces(&mut play, "0 0 first"));
         assert_eq!(play.run("DBSIZE"), Reply::Int(0));
         play.say("FLUSHALL");

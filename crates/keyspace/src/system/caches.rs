@@ -11,25 +11,25 @@ use quorate_api::prefix::{Prefix, PrefixSet};
 use quorate_api::{Args, CommandId, Reply};
 use quorate_engine::EngineError;
 
-use crate::context::applying::Applying;
-use crate::context::reading::Reading;
+use crate::context::applying::WriteContext;
+use crate::context::reading::ReadContext;
 use crate::context::stop::{Outcome, Stop};
 use crate::generic;
 use crate::layout::system_space;
 use crate::store::Store;
 
 /// CACHE.LIST.
-pub(crate) fn list(on: &Reading<'_>) -> Reply {
+pub(crate) fn list(on: &ReadContext<'_>) -> Reply {
     Reply::Bulk(Prefix::encode_all(&prefixes_of(&on.databases.caches)).into())
 }
 
 /// CACHE.ADD and CACHE.REMOVE.
-pub(crate) fn change(on: &mut Applying<'_>, id: CommandId, args: Args<'_>) -> Outcome {
+pub(crate) fn change(on: &mut WriteContext<'_>, id: CommandId, args: Args<'_>) -> Outcome {
     if id == CommandId::CacheAdd { add(on, args) } else { remove(on, args) }
 }
 
 /// CACHE.ADD database prefix [database prefix ...].
-fn add(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
+fn add(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
     let mut all = prefixes_of(&on.store.system.databases.get().caches);
     all.extend(parse(args, 1)?);
     all.sort_unstable();
@@ -45,7 +45,7 @@ fn add(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
 
 /// `CACHE.REMOVE <SAFE | FORCE> database prefix [database prefix ...]`. Prefixes that are not in
 /// the list are ignored, so that a retry succeeds.
-fn remove(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
+fn remove(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
     let is_forced = match args.at(1) {
         b"SAFE" => false,
         b"FORCE" => true,

@@ -7,7 +7,7 @@
 use quorate_api::key_events::Class;
 use quorate_api::{Args, CommandId as Id, Reply, Spec, command};
 
-use crate::context::applying::Applying;
+use crate::context::applying::WriteContext;
 use crate::context::number;
 use crate::context::stop::Outcome;
 use crate::generic;
@@ -22,7 +22,7 @@ use crate::types::string;
 const TOMBSTONES_FROM_BYTES: u64 = 64 << 20;
 
 /// EVICTION.SET name value [name value ...].
-pub(crate) fn set(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
+pub(crate) fn set(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
     let mut eviction = on.store.system.eviction.clone();
     eviction.set(args.iter_from(1)).ok_or_else(Reply::syntax)?;
     on.store.put_copy(system_space::eviction_key().as_slice(), eviction.encode().as_bytes())?;
@@ -33,7 +33,7 @@ pub(crate) fn set(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
 
 /// EVICT revision key [key ...]: deletes the keys that were chosen in the state of `revision`. It
 /// skips keys that were written since, and keys that the current policy does not allow to evict.
-pub(crate) fn evict(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
+pub(crate) fn evict(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
     let seen = number::parse_u64(args.at(1)).ok_or_else(Reply::not_an_integer)?;
     let (policy, mut evicted) = (on.store.system.eviction.settings.policy, 0);
     let buries = on.store.system.memory_limit >= TOMBSTONES_FROM_BYTES;
@@ -74,7 +74,7 @@ pub(crate) fn restoring(args: Args<'_>) -> Option<(&'static Spec, Args<'_>)> {
 /// KV.USED key seconds frequency command key arg [arg ...]: RESTORE with IDLETIME or FREQ; the
 /// other of the two is empty. Neither is part of the state, but they are logged so that every
 /// member learns them.
-pub(crate) fn restore(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
+pub(crate) fn restore(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
     let (spec, inner) = restoring(args).ok_or_else(Reply::syntax)?;
     on.name = spec.name;
     let reply = match spec.id {

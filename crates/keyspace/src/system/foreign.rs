@@ -26,7 +26,7 @@ use quorate_engine::EngineError;
 use crate::layout::foreign::{Foreign, SplitCounts};
 use crate::layout::index_counts::Tally;
 use crate::layout::key_set::{self, Coverage};
-use crate::layout::record::Brief;
+use crate::layout::record::RecordSummary;
 use crate::layout::space::{self, KeyBuf};
 use crate::layout::system_space;
 use crate::layout::versioned_state::State;
@@ -196,7 +196,7 @@ fn remove_keys(
                 }
                 spent += 1 + key.len() / KEY_BYTES + value.len() / VALUE_BYTES;
                 if foreign.has(db, key) {
-                    found.push((key.to_vec(), Brief::decode(value)?));
+                    found.push((key.to_vec(), RecordSummary::decode(value)?));
                 }
                 Ok(ControlFlow::Continue(()))
             };

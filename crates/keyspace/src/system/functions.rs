@@ -23,8 +23,8 @@ use quorate_api::limits::{FUNCTION_NAME_BYTES_MAX, LIBRARIES_BYTES_MAX};
 use quorate_api::{Args, CommandId, Reply, command};
 use quorate_engine::{EngineError, Found, Reader};
 
-use crate::context::applying::Applying;
-use crate::context::reading::Reading;
+use crate::context::applying::WriteContext;
+use crate::context::reading::ReadContext;
 use crate::context::stop::{Outcome, Stop};
 use crate::layout::codec::{Decoder, put_slice};
 use crate::layout::space::{KeyBuf, damaged};
@@ -238,7 +238,7 @@ fn check(reader: &dyn Reader, policy: Policy, args: Args<'_>) -> Result<Vec<u64>
 }
 
 /// `FUNCTION.PUT policy [name sha1 code listing] ...`: stores all these libraries, or none.
-pub(crate) fn put(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
+pub(crate) fn put(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
     let is_whole = (args.len() - 2).is_multiple_of(LIBRARY_ARGS);
     let policy = Policy::from_word(args.at(1)).filter(|_| is_whole).ok_or_else(Reply::syntax)?;
     let sizes = check(on.store.engine(), policy, args)?;
@@ -288,7 +288,7 @@ fn remove(store: &mut Store, library: &[u8], counts: &mut Counts) -> Result<bool
 }
 
 /// `FUNCTION.DELETE library`: removes the library.
-pub(crate) fn delete(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
+pub(crate) fn delete(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
     let (library, mut counts) = (args.at(1), counts(on.store.engine())?);
     if library.len() > FUNCTION_NAME_BYTES_MAX || !remove(on.store, library, &mut counts)? {
         return Ok(Reply::err(functions::NOT_FOUND));
@@ -298,7 +298,7 @@ pub(crate) fn delete(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
 }
 
 /// Removes all libraries.
-pub(crate) fn flush(on: &mut Applying<'_>) -> Outcome {
+pub(crate) fn flush(on: &mut WriteContext<'_>) -> Outcome {
     let mut counts = counts(on.store.engine())?;
     if counts.libraries > 0 {
         for (library, _) in all(on.store.engine(), LISTING)? {
@@ -315,7 +315,7 @@ fn field(name: &'static str, value: Reply) -> (Reply, Reply) {
 
 /// `FUNCTION.LIST pattern [WITHCODE]`: builds the reply of FUNCTION LIST. Names are matched
 /// case-insensitively.
-pub(crate) fn list(on: &Reading<'_>, args: Args<'_>) -> Outcome {
+pub(crate) fn list(on: &ReadContext<'_>, args: Args<'_>) -> Outcome {
     let pattern = args.at(1).to_ascii_lowercase();
     let (pattern, mut libraries) = (Pattern::new(&pattern), Vec::new());
     for (name, record) in all(on.reader, LISTING)? {
@@ -355,14 +355,14 @@ pub(crate) fn list(on: &Reading<'_>, args: Args<'_>) -> Outcome {
 }
 
 /// FUNCTION.DUMP: returns the code of each library.
-pub(crate) fn dump(on: &Reading<'_>) -> Outcome {
+pub(crate) fn dump(on: &ReadContext<'_>) -> Outcome {
     let libraries = libraries(on.reader)?;
     on.budgeted.keep(libraries.iter().map(Bytes::len).sum())?;
     Ok(Reply::Array(libraries.into_iter().map(Reply::Bulk).collect()))
 }
 
 /// The numbers of libraries and of functions, as FUNCTION STATS names them.
-pub(crate) fn stats(on: &Reading<'_>, args: Args<'_>) -> Outcome {
+pub(crate) fn stats(on: &ReadContext<'_>, args: Args<'_>) -> Outcome {
     let Counts { libraries, functions, .. } = counts(on.reader)?;
     let mut counts = vec![("libraries_count", libraries), ("functions_count", functions)];
     if args.at(1) == b"SCRIPTS" {

@@ -6,7 +6,7 @@ use std::ops::ControlFlow;
 use quorate_engine::EngineError;
 
 use crate::layout::codec::Decoder;
-use crate::layout::record::Brief;
+use crate::layout::record::RecordSummary;
 use crate::layout::space::KeyBuf;
 use crate::layout::{slot, space, system_space};
 use crate::store::{Store, first_keys};
@@ -106,7 +106,7 @@ fn clear_database(store: &mut Store, physical: u32, budget: usize) -> Result<usi
     let mut failed = None;
     if budget > 0 {
         store.engine().visit(all.as_slice(), &all.end(), &mut |key, value| {
-            match Brief::decode(value) {
+            match RecordSummary::decode(value) {
                 Ok(brief) => found.push((key.to_vec(), brief)),
                 Err(error) => failed = Some(error),
             }

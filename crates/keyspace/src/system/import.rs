@@ -9,9 +9,9 @@ use quorate_api::limits::IMPORT_POSITION_BYTES_MAX;
 use quorate_api::{Args, Reply};
 use quorate_engine::{EngineError, Reader};
 
-use crate::context::applying::Applying;
+use crate::context::applying::WriteContext;
 use crate::context::number;
-use crate::context::reading::Reading;
+use crate::context::reading::ReadContext;
 use crate::context::stop::Outcome;
 use crate::layout::codec::Decoder;
 use crate::layout::space::damaged;
@@ -31,14 +31,14 @@ pub(crate) fn last_step(reader: &dyn Reader) -> Result<u64, EngineError> {
 }
 
 /// IMPORT.STATUS: nil, or the last step, its position, and 1 if expiry is suspended.
-pub(crate) fn status(on: &Reading<'_>) -> Outcome {
+pub(crate) fn status(on: &ReadContext<'_>) -> Outcome {
     let Some((step, position)) = load(on.reader)? else { return Ok(Reply::Nil) };
     let holds = Reply::Int(on.databases.holds_expiry.into());
     Ok(Reply::Array(vec![Reply::Int(step.cast_signed()), Reply::Bulk(position), holds]))
 }
 
 /// IMPORT.STEP previous step position [HOLD].
-pub(crate) fn step(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
+pub(crate) fn step(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
     let number = |at| number::parse(args.at(at)).and_then(|number| u64::try_from(number).ok());
     let (Some(previous), Some(step @ 1..)) = (number(1), number(2)) else {
         return Err(Reply::not_an_integer().into());
@@ -69,7 +69,7 @@ pub(crate) fn step(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
 
 /// IMPORT.END: deletes the import's record, and resumes key expiry. Replies 1 if an import was in
 /// progress.
-pub(crate) fn end(on: &mut Applying<'_>) -> Outcome {
+pub(crate) fn end(on: &mut WriteContext<'_>) -> Outcome {
     if load(on.store.engine())?.is_none() {
         return Ok(Reply::Int(0));
     }
@@ -82,17 +82,17 @@ pub(crate) fn end(on: &mut Applying<'_>) -> Outcome {
 mod tests {
     use quorate_api::{OwnedArgs, Watch, command};
 
-    use crate::testing::{Play, START_MS, audit};
+    use crate::testing::{START_MS, TestKeyspace, audit};
 
     use super::*;
 
-    fn holding() -> Play {
-        let mut play = Play::in_format(3);
+    fn holding() -> TestKeyspace {
+        let mut play = TestKeyspace::in_format(3);
         assert_eq!(play.run("IMPORT.STEP 0 7 start HOLD"), Reply::Ok);
         play
     }
 
-    fn housekeep(play: &mut Play) -> usize {
+    fn housekeep(play: &mut TestKeyspace) -> usize {
         play.entry(|keyspace| keyspace.housekeep(100, 100).unwrap().expired)
     }
 
@@ -139,7 +139,7 @@ mod tests {
 
     #[test]
     fn expiry_cannot_be_suspended_if_keys_already_exist() {
-        let mut play = Play::in_format(3);
+        let mut play = TestKeyspace::in_format(3);
         play.say("SET lock mine PX 1");
         play.say("wait 10");
         assert!(play.say("IMPORT.STEP 0 1 start HOLD").contains("no keys"));

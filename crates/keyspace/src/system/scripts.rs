@@ -21,8 +21,8 @@ use bytes::Bytes;
 use quorate_api::{Args, Reply};
 use quorate_engine::{EngineError, Found, Reader};
 
-use crate::context::applying::Applying;
-use crate::context::reading::Reading;
+use crate::context::applying::WriteContext;
+use crate::context::reading::ReadContext;
 use crate::context::stop::Outcome;
 use crate::layout::codec::Decoder;
 use crate::layout::space::{KeyBuf, damaged};
@@ -74,13 +74,13 @@ impl Origin {
 /// The eviction queue of the scripts of one origin. The scripts are numbered without gaps, and only
 /// the oldest is ever removed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-struct Shelf {
+struct EvictionQueue {
     records: u64,
     bytes: u64,
     next: u64,
 }
 
-impl Shelf {
+impl EvictionQueue {
     /// True if the queue has no space for `more` scripts with a total size of `bytes`.
     fn overflows(&self, origin: Origin, memory_limit: u64, (more, bytes): (u64, u64)) -> bool {
         let (records, bytes) = (self.records + more, self.bytes + bytes);
@@ -93,13 +93,14 @@ impl Shelf {
     }
 }
 
-fn shelves(reader: &dyn Reader) -> Result<[Shelf; 2], EngineError> {
+fn shelves(reader: &dyn Reader) -> Result<[EvictionQueue; 2], EngineError> {
     let Some(stored) = reader.get(system_space::scripts_key().as_slice())? else {
         return Ok(Default::default());
     };
     let mut decoder = Decoder::new(&stored);
-    let mut shelf =
-        || Some(Shelf { records: decoder.u64()?, bytes: decoder.u64()?, next: decoder.u64()? });
+    let mut shelf = || {
+        Some(EvictionQueue { records: decoder.u64()?, bytes: decoder.u64()?, next: decoder.u64()? })
+    };
     let found = shelf().zip(shelf()).map(|(eval, load)| [eval, load]);
     found.filter(|_| decoder.is_empty()).ok_or_else(|| damaged("scripts"))
 }
@@ -108,31 +109,31 @@ pub(crate) fn count(reader: &dyn Reader) -> Result<u64, EngineError> {
     Ok(shelves(reader)?.iter().map(|shelf| shelf.records).sum())
 }
 
-fn put_shelves(store: &mut Store, shelves: [Shelf; 2]) -> Result<(), EngineError> {
+fn put_shelves(store: &mut Store, shelves: [EvictionQueue; 2]) -> Result<(), EngineError> {
     let words = shelves.iter().flat_map(|shelf| [shelf.records, shelf.bytes, shelf.next]);
     let bytes: Vec<u8> = words.flat_map(u64::to_be_bytes).collect();
     store.put(system_space::scripts_key().as_slice(), bytes.into())
 }
 
 /// A stored script: its position in its origin's queue, and its source.
-struct Kept {
+struct StoredScript {
     origin: u8,
     is_used: bool,
     number: u64,
     body: Bytes,
 }
 
-fn kept(reader: &dyn Reader, key: &KeyBuf) -> Result<Option<Kept>, EngineError> {
+fn kept(reader: &dyn Reader, key: &KeyBuf) -> Result<Option<StoredScript>, EngineError> {
     let Some(stored) = reader.get(key.as_slice())?.map(Found::into_bytes) else { return Ok(None) };
     let mut decoder = Decoder::new(&stored);
     let head = decoder.u8().zip(decoder.u64());
     let (origin, number) = head.ok_or_else(|| damaged("script"))?;
     let body = stored.slice_ref(decoder.rest());
-    Ok(Some(Kept { origin: origin & !USED, is_used: origin & USED != 0, number, body }))
+    Ok(Some(StoredScript { origin: origin & !USED, is_used: origin & USED != 0, number, body }))
 }
 
 /// The script `sha`, in upper or lower case.
-fn find(reader: &dyn Reader, sha: &[u8]) -> Result<Option<Kept>, EngineError> {
+fn find(reader: &dyn Reader, sha: &[u8]) -> Result<Option<StoredScript>, EngineError> {
     if sha.len() != SHA_DIGITS {
         return Ok(None);
     }
@@ -172,7 +173,7 @@ fn logs_use(format: u64) -> bool {
 }
 
 /// `SCRIPT.USED sha`: records that a script is in use.
-pub(crate) fn used(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
+pub(crate) fn used(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
     let sha = args.at(1).to_ascii_lowercase();
     if let Some(kept) = find(on.store.engine(), &sha)?.filter(|kept| !kept.is_used) {
         put_script(on.store, &sha, (kept.origin | USED, kept.number), &kept.body)?;
@@ -193,12 +194,16 @@ fn put_script(
 /// Gives a script the next number of `shelf`.
 fn append(
     store: &mut Store,
-    (shelf, origin): (&mut Shelf, Origin),
+    (shelf, origin): (&mut EvictionQueue, Origin),
     sha: &[u8],
     body: &[u8],
 ) -> Result<(), EngineError> {
     let (number, bytes) = (shelf.next, body.len() as u64);
-    *shelf = Shelf { records: shelf.records + 1, bytes: shelf.bytes + bytes, next: shelf.next + 1 };
+    *shelf = EvictionQueue {
+        records: shelf.records + 1,
+        bytes: shelf.bytes + bytes,
+        next: shelf.next + 1,
+    };
     put_script(store, sha, (origin as u8, number), body)?;
     let order = [&bytes.to_be_bytes()[..], sha].concat();
     store.put(system_space::script_order_key(origin as u8, number).as_slice(), order.into())
@@ -207,7 +212,7 @@ fn append(
 /// Removes scripts until `shelf` has space for `more`.
 fn make_space(
     store: &mut Store,
-    (shelf, origin): (&mut Shelf, Origin),
+    (shelf, origin): (&mut EvictionQueue, Origin),
     more: (u64, u64),
 ) -> Result<(), EngineError> {
     while shelf.overflows(origin, store.system.memory_limit, more) {
@@ -229,7 +234,7 @@ pub(crate) fn fit(store: &mut Store) -> Result<(), EngineError> {
 
 /// `SCRIPT.KEEP sha body origin`: stores a script. A script that is already stored is left
 /// unchanged, unless the new origin is SCRIPT LOAD.
-pub(crate) fn keep(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
+pub(crate) fn keep(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
     let (sha, body) = (args.at(1), args.at(2));
     let Some(origin) = Origin::from_word(args.at(3)).filter(|_| sha.len() == SHA_DIGITS) else {
         return Ok(Reply::syntax());
@@ -254,7 +259,7 @@ pub(crate) fn keep(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
     Ok(Reply::bulk(sha))
 }
 
-fn shelf_of(shelves: &mut [Shelf; 2], origin: Origin) -> &mut Shelf {
+fn shelf_of(shelves: &mut [EvictionQueue; 2], origin: Origin) -> &mut EvictionQueue {
     let [eval, load] = shelves;
     match origin {
         Origin::Eval => eval,
@@ -266,9 +271,9 @@ fn shelf_of(shelves: &mut [Shelf; 2], origin: Origin) -> &mut Shelf {
 /// was removed too.
 fn forget_oldest(
     store: &mut Store,
-    shelf: &mut Shelf,
+    shelf: &mut EvictionQueue,
     origin: Origin,
-) -> Result<Option<(Vec<u8>, Kept)>, EngineError> {
+) -> Result<Option<(Vec<u8>, StoredScript)>, EngineError> {
     let number = shelf.next - shelf.records;
     let order = system_space::script_order_key(origin as u8, number);
     let stored =
@@ -292,7 +297,7 @@ fn forget_oldest(
 }
 
 /// Removes all scripts.
-pub(crate) fn flush(on: &mut Applying<'_>) -> Outcome {
+pub(crate) fn flush(on: &mut WriteContext<'_>) -> Outcome {
     let mut shelves = shelves(on.store.engine())?;
     if shelves.iter().all(|shelf| shelf.records == 0) {
         return Ok(Reply::Ok);
@@ -308,7 +313,7 @@ pub(crate) fn flush(on: &mut Applying<'_>) -> Outcome {
 }
 
 /// `SCRIPT.EXISTS sha ...`: returns whether each of these scripts is stored.
-pub(crate) fn exist(on: &Reading<'_>, args: Args<'_>) -> Outcome {
+pub(crate) fn exist(on: &ReadContext<'_>, args: Args<'_>) -> Outcome {
     let is_there = |sha| Ok(Reply::Int(i64::from(body(on.reader, sha)?.is_some())));
     Ok(Reply::Array(args.iter_from(1).map(is_there).collect::<Result<_, EngineError>>()?))
 }

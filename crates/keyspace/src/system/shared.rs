@@ -26,8 +26,8 @@ use quorate_api::{Args, CommandId, KeyEvents, Reply, command};
 use quorate_engine::{EngineError, Reader};
 use xxhash_rust::xxh3::xxh3_64;
 
-use crate::context::applying::Applying;
-use crate::context::reading::Reading;
+use crate::context::applying::WriteContext;
+use crate::context::reading::ReadContext;
 use crate::context::stop::Outcome;
 use crate::layout::codec::{Decoder, put_slice};
 use crate::layout::space::{KeyBuf, damaged};
@@ -68,13 +68,13 @@ fn visit(reader: &dyn Reader, mut take: impl FnMut(&[u8], &[u8])) -> Result<(), 
 }
 
 /// Records that the current command may change a record that shards copy.
-pub(crate) fn changing<'a, 'b>(on: &'a mut Applying<'b>) -> &'a mut Applying<'b> {
+pub(crate) fn changing<'a, 'b>(on: &'a mut WriteContext<'b>) -> &'a mut WriteContext<'b> {
     on.store.system.shared_revision = on.revision;
     on
 }
 
 /// SHARED.LIST, in a shard.
-pub(crate) fn list(on: &Reading<'_>) -> Outcome {
+pub(crate) fn list(on: &ReadContext<'_>) -> Outcome {
     let mut out = Copied::load(on.reader)?.copies.to_be_bytes().to_vec();
     visit(on.reader, |key, value| {
         put_slice(&mut out, key);
@@ -93,7 +93,7 @@ fn parse_list(list: &[u8]) -> Option<(u64, BTreeMap<&[u8], u64>)> {
 }
 
 /// SHARED.DIFF list, in the root group.
-pub(crate) fn diff(on: &Reading<'_>, args: Args<'_>) -> Outcome {
+pub(crate) fn diff(on: &ReadContext<'_>, args: Args<'_>) -> Outcome {
     let (copies, mut theirs) = parse_list(args.at(1)).ok_or_else(Reply::syntax)?;
     let (mut changes, mut is_whole) = (Vec::new(), true);
     visit(on.reader, |key, value| {
@@ -140,7 +140,7 @@ impl<'a> Difference<'a> {
 
 /// SHARED.COPY difference, in a shard. Returns the root group's revision up to which the shard has
 /// copied every change.
-pub(crate) fn copy(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
+pub(crate) fn copy(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
     let Difference { copies, revision, is_whole, changes } =
         Difference::parse(args.at(1)).ok_or_else(Reply::syntax)?;
     // A shard raises its format after the root group. Until then, a member may run a version that

@@ -19,7 +19,7 @@ use std::ops::ControlFlow;
 use quorate_api::{Args, CommandId as Id, Kind, Reply, command};
 use quorate_engine::{EngineError, Found};
 
-use crate::context::applying::Applying;
+use crate::context::applying::WriteContext;
 use crate::context::number;
 use crate::context::stop::{Outcome, Stop};
 use crate::generic::databases;
@@ -88,14 +88,14 @@ pub(crate) fn database_of(args: Args<'_>) -> Result<u8, Stop> {
 }
 
 /// STAGE.BEGIN: returns the ID of a new object.
-pub(crate) fn begin(on: &mut Applying<'_>) -> Outcome {
+pub(crate) fn begin(on: &mut WriteContext<'_>) -> Outcome {
     Progress { pieces: 0, timestamp_ms: on.now_ms }.save(on.store, on.revision)?;
     Ok(Reply::Int(on.revision.cast_signed()))
 }
 
 /// STAGE.PUT object number records: replies OK, also for a duplicate piece. Replies nil if the
 /// object was dropped, or an earlier piece is missing.
-pub(crate) fn put(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
+pub(crate) fn put(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
     let (object, number) = (number_at(args, OBJECT)?, number_at(args, PIECES)?);
     match Progress::load(on.store, object)? {
         Some(progress) if progress.pieces == number => {}
@@ -114,7 +114,7 @@ pub(crate) fn put(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
 /// STAGE.PUBLISH object pieces command db replace record versions destination numkeys source
 /// [source ...]: replies OK. If the original command would now have a different result, replies nil
 /// and changes no key. An empty `record` removes the destination.
-pub(crate) fn publish(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
+pub(crate) fn publish(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
     let (object, pieces) = (number_at(args, OBJECT)?, number_at(args, PIECES)?);
     let place = on.store.place(database_of(args)?, args.at(DESTINATION));
     let record = Some(args.at(RECORD)).filter(|bytes| !bytes.is_empty());
@@ -146,7 +146,7 @@ pub(crate) fn publish(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
 }
 
 /// STAGE.DROP object. An object that was published stays as it is.
-pub(crate) fn drop_object(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
+pub(crate) fn drop_object(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
     let object = number_at(args, OBJECT)?;
     if Progress::load(on.store, object)?.is_some() {
         give_up(on.store, object)?;

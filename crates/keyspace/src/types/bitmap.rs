@@ -10,9 +10,9 @@ mod tests;
 
 use quorate_api::{Args, CommandId as Id, Reply};
 
-use crate::context::applying::Applying;
+use crate::context::applying::WriteContext;
 use crate::context::number;
-use crate::context::reading::Reading;
+use crate::context::reading::ReadContext;
 use crate::context::stop::{Outcome, Stop};
 
 /// The number of bits in the longest string that Redis allows. Larger offsets get Redis's error
@@ -20,7 +20,7 @@ use crate::context::stop::{Outcome, Stop};
 const OFFSETS: u64 = 1 << 32;
 
 /// Executes a bitmap write. Returns `None` for any other command.
-pub(crate) fn write(on: &mut Applying<'_>, id: Id, args: Args<'_>) -> Option<Outcome> {
+pub(crate) fn write(on: &mut WriteContext<'_>, id: Id, args: Args<'_>) -> Option<Outcome> {
     Some(match id {
         Id::Setbit => bits::setbit(on, args),
         Id::Bitop => combine::bitop(on, args),
@@ -30,7 +30,7 @@ pub(crate) fn write(on: &mut Applying<'_>, id: Id, args: Args<'_>) -> Option<Out
 }
 
 /// Executes a bitmap read. Returns `None` for any other command.
-pub(crate) fn read(on: &Reading<'_>, id: Id, args: Args<'_>) -> Option<Outcome> {
+pub(crate) fn read(on: &ReadContext<'_>, id: Id, args: Args<'_>) -> Option<Outcome> {
     Some(match id {
         Id::Getbit => bits::getbit(on, args),
         Id::Bitcount => bits::bitcount(on, args),

@@ -8,8 +8,8 @@ use quorate_rdb::{self as rdb, GroupPart, Piece};
 use super::pieces::Cursor;
 use super::restoring::{Elements, Target};
 use super::{hash, json, list, set, sorted_set, stream, string};
-use crate::context::applying::Applying;
-use crate::context::reading::Reading;
+use crate::context::applying::WriteContext;
+use crate::context::reading::ReadContext;
 use crate::context::stop::{Outcome, Stop};
 use crate::layout::record::Record;
 
@@ -19,7 +19,7 @@ pub(crate) type Read<T> = Result<T, EngineError>;
 /// tag.
 pub(crate) type Tags = Vec<(u8, u64)>;
 
-type FamilyRead = fn(&Reading<'_>, CommandId, Args<'_>) -> Option<Outcome>;
+type FamilyRead = fn(&ReadContext<'_>, CommandId, Args<'_>) -> Option<Outcome>;
 
 /// The operations of one data type. No field has a default, so a new type can't be forgotten by a
 /// generic command.
@@ -34,7 +34,7 @@ pub(crate) struct DataType {
     pub(crate) records_beside: fn(&dyn Reader, &Record<'_>, u64) -> Read<Tags>,
     /// Builds the reply of KV.CONTENT, from which DUMP is made. A new type should reply in the same
     /// form as a stream.
-    pub(crate) content: fn(&Reading<'_>, &Record<'_>) -> Outcome,
+    pub(crate) content: fn(&ReadContext<'_>, &Record<'_>) -> Outcome,
     pub(crate) rdb: rdb::Kind,
     /// The number of elements that the value has in an RDB file; `None` if its outline is known
     /// only after reading its pieces.
@@ -48,7 +48,7 @@ pub(crate) struct DataType {
     /// writes.
     pub(crate) are_valid: fn(Elements<'_>) -> bool,
     /// Writes the elements and the deadline of a value.
-    pub(crate) restore: fn(&mut Applying<'_>, Target<'_>, Elements<'_>) -> Result<(), Stop>,
+    pub(crate) restore: fn(&mut WriteContext<'_>, Target<'_>, Elements<'_>) -> Result<(), Stop>,
 }
 
 impl DataType {
@@ -67,7 +67,7 @@ impl DataType {
 
 /// The reply of STRLEN, HLEN or the like for `key`, or `None` if the length is simply that of the
 /// payload. The lookup does not count as a keyspace hit.
-pub(crate) fn length(on: &Reading<'_>, kind: Kind, key: &[u8]) -> Option<Outcome> {
+pub(crate) fn length(on: &ReadContext<'_>, kind: Kind, key: &[u8]) -> Option<Outcome> {
     let read = DataType::of(kind).read?;
     let (args, hits) = (OwnedArgs::new([&b""[..], key]), on.met.hits.get());
     let length = read(on, kind.length_command(), args.as_args());

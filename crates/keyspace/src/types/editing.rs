@@ -7,10 +7,10 @@ use quorate_engine::{EngineError, Found};
 use super::dictionary::{self, Dictionary, Spread};
 use super::gathered::Gathered;
 use super::packed;
-use crate::context::applying::Applying;
+use crate::context::applying::WriteContext;
 use crate::context::stop::Stop;
-use crate::layout::record::{Brief, Encoding, Head};
-use crate::store::Place;
+use crate::layout::record::{Encoding, Head, RecordSummary};
+use crate::store::KeyLocation;
 use crate::store::event::Event;
 use crate::store::hint;
 
@@ -27,8 +27,8 @@ fn compact_elements_max(head: &Head) -> u64 {
 }
 
 pub(crate) struct Editing<'k> {
-    place: Place<'k>,
-    old: Option<Brief>,
+    place: KeyLocation<'k>,
+    old: Option<RecordSummary>,
     head: Head,
     pub(super) form: Form,
     changed: bool,
@@ -46,7 +46,7 @@ pub(super) enum Form {
 impl<'k> Editing<'k> {
     /// Opens the collection at `key`. A missing key gives an empty collection, and a key of another
     /// type gives the WRONGTYPE error.
-    pub(crate) fn open(on: &mut Applying<'_>, key: &'k [u8], kind: Kind) -> Result<Self, Stop> {
+    pub(crate) fn open(on: &mut WriteContext<'_>, key: &'k [u8], kind: Kind) -> Result<Self, Stop> {
         let place = on.place(key);
         let mut bytes = on.store.take_elements();
         let found = on.find_collection(&place, kind, |record| {
@@ -67,15 +67,20 @@ impl<'k> Editing<'k> {
     }
 
     /// An empty collection that will replace `old`.
-    pub(crate) fn new(on: &Applying<'_>, place: Place<'k>, old: Option<Brief>, kind: Kind) -> Self {
+    pub(crate) fn new(
+        on: &WriteContext<'_>,
+        place: KeyLocation<'k>,
+        old: Option<RecordSummary>,
+        kind: Kind,
+    ) -> Self {
         Self::with(on, place, old, kind, Vec::new())
     }
 
     /// Like `new`, but reuses the buffer `bytes` for the elements.
     fn with(
-        on: &Applying<'_>,
-        place: Place<'k>,
-        old: Option<Brief>,
+        on: &WriteContext<'_>,
+        place: KeyLocation<'k>,
+        old: Option<RecordSummary>,
         kind: Kind,
         bytes: Vec<u8>,
     ) -> Self {
@@ -131,7 +136,7 @@ impl<'k> Editing<'k> {
     }
 
     /// Returns a read-only view of the elements.
-    pub(crate) fn dictionary<'a>(&'a self, on: &'a Applying<'_>) -> Dictionary<'a> {
+    pub(crate) fn dictionary<'a>(&'a self, on: &'a WriteContext<'_>) -> Dictionary<'a> {
         let form = match &self.form {
             Form::Packed { bytes, count } => {
                 dictionary::Form::Packed { bytes, count: *count as u64 }
@@ -157,7 +162,7 @@ impl<'k> Editing<'k> {
     /// The value of the element called `name`.
     pub(crate) fn get<'a>(
         &'a self,
-        on: &'a Applying<'_>,
+        on: &'a WriteContext<'_>,
         name: &[u8],
     ) -> Result<Option<Found<'a>>, EngineError> {
         match &self.form {
@@ -173,7 +178,7 @@ impl<'k> Editing<'k> {
     #[inline]
     pub(crate) fn expect(
         &self,
-        on: &Applying<'_>,
+        on: &WriteContext<'_>,
         nth: usize,
         names: impl ExactSizeIterator<Item: AsRef<[u8]>>,
     ) {
@@ -188,7 +193,7 @@ impl<'k> Editing<'k> {
     /// Sets the element called `name`. Returns false if the element is new.
     pub(crate) fn put(
         &mut self,
-        on: &mut Applying<'_>,
+        on: &mut WriteContext<'_>,
         name: &[u8],
         value: &[u8],
     ) -> Result<bool, EngineError> {
@@ -230,7 +235,7 @@ impl<'k> Editing<'k> {
     /// Adds an element called `name`. Returns false and changes nothing if the element exists.
     pub(crate) fn add(
         &mut self,
-        on: &mut Applying<'_>,
+        on: &mut WriteContext<'_>,
         name: &[u8],
         value: &[u8],
     ) -> Result<bool, EngineError> {
@@ -252,7 +257,7 @@ impl<'k> Editing<'k> {
     /// records, which is much faster.
     pub(crate) fn fill<V: AsRef<[u8]>>(
         &mut self,
-        on: &mut Applying<'_>,
+        on: &mut WriteContext<'_>,
         members: &mut Gathered,
         value: impl Fn(f64) -> V,
     ) -> Result<(), EngineError> {
@@ -279,7 +284,7 @@ impl<'k> Editing<'k> {
     /// Removes the element called `name`; false when there is none.
     pub(crate) fn remove(
         &mut self,
-        on: &mut Applying<'_>,
+        on: &mut WriteContext<'_>,
         name: &[u8],
     ) -> Result<bool, EngineError> {
         match &mut self.form {
@@ -305,7 +310,7 @@ impl<'k> Editing<'k> {
     /// Like `remove`, but skips the lookup: the caller has just found the element.
     pub(crate) fn remove_found(
         &mut self,
-        on: &mut Applying<'_>,
+        on: &mut WriteContext<'_>,
         name: &[u8],
     ) -> Result<(), EngineError> {
         let Form::Spread(spread) = &mut self.form else { return self.remove(on, name).map(drop) };
@@ -319,7 +324,7 @@ impl<'k> Editing<'k> {
     /// key's record. The write adds `added` elements and replaces `freed` bytes.
     fn make_space(
         &mut self,
-        on: &mut Applying<'_>,
+        on: &mut WriteContext<'_>,
         added: usize,
         freed: usize,
         name: &[u8],
@@ -334,7 +339,7 @@ impl<'k> Editing<'k> {
     }
 
     /// Moves the elements to separate records, unless they are already stored that way.
-    pub(crate) fn make_spread(&mut self, on: &mut Applying<'_>) -> Result<Spread, EngineError> {
+    pub(crate) fn make_spread(&mut self, on: &mut WriteContext<'_>) -> Result<Spread, EngineError> {
         let (bytes, count) = match &self.form {
             Form::Packed { bytes, count } => (bytes, *count as u64),
             Form::Spread(spread) => return Ok(*spread),
@@ -360,13 +365,17 @@ impl<'k> Editing<'k> {
 
     /// Writes the key's record, if anything has changed, or deletes the key if the collection is
     /// empty. The caller must emit the keyspace event.
-    pub(crate) fn close(self, on: &mut Applying<'_>) -> Result<(), EngineError> {
+    pub(crate) fn close(self, on: &mut WriteContext<'_>) -> Result<(), EngineError> {
         self.close_with(on, &[])
     }
 
     /// Like `close`, and emits `event` if anything has changed.
     #[inline]
-    pub(crate) fn close_as(self, on: &mut Applying<'_>, event: Event) -> Result<(), EngineError> {
+    pub(crate) fn close_as(
+        self,
+        on: &mut WriteContext<'_>,
+        event: Event,
+    ) -> Result<(), EngineError> {
         self.close_with(on, &[Some(event)])
     }
 
@@ -374,7 +383,7 @@ impl<'k> Editing<'k> {
     /// only deletes the old key.
     pub(crate) fn close_result(
         self,
-        on: &mut Applying<'_>,
+        on: &mut WriteContext<'_>,
         id: CommandId,
     ) -> Result<(), EngineError> {
         if self.len() == 0 {
@@ -390,7 +399,7 @@ impl<'k> Editing<'k> {
     /// Like `close`, and emits each of `events` that is `Some` if anything has changed.
     pub(crate) fn close_with(
         self,
-        on: &mut Applying<'_>,
+        on: &mut WriteContext<'_>,
         events: &[Option<Event>],
     ) -> Result<(), EngineError> {
         let is_empty = self.len() == 0;

@@ -8,8 +8,8 @@ use quorate_api::{ErrorCode, Reply};
 
 use super::dictionary;
 use super::sorted_set::score;
-use crate::context::applying::Applying;
-use crate::context::reading::Reading;
+use crate::context::applying::WriteContext;
+use crate::context::reading::ReadContext;
 use crate::context::stop::Stop;
 
 pub(crate) struct Gathered {
@@ -44,14 +44,14 @@ pub(crate) fn too_large() -> Reply {
     Reply::error(ErrorCode::Oom, text)
 }
 
-impl Applying<'_> {
+impl WriteContext<'_> {
     /// Creates an empty collector for the members of a result.
     pub(crate) fn gather(&self) -> Gathered {
         Gathered::within(self.store.gathered_bytes_max)
     }
 }
 
-impl Reading<'_> {
+impl ReadContext<'_> {
     /// Creates an empty collector for the members of a result. It gets only part of the reply's
     /// budget, because the reply needs more memory than the members from which it is built.
     pub(crate) fn gather(&self) -> Gathered {

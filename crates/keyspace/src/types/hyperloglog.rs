@@ -15,11 +15,11 @@ use std::collections::BTreeSet;
 
 use quorate_api::{Args, CommandId as Id, ErrorCode, Reply};
 
-use crate::context::applying::Applying;
-use crate::context::reading::Reading;
+use crate::context::applying::WriteContext;
+use crate::context::reading::ReadContext;
 use crate::context::stop::{Outcome, Stop};
 use crate::layout::record::{Encoding, Record};
-use crate::store::Place;
+use crate::store::KeyLocation;
 use crate::store::event::Event;
 use sketch::{Registers, Sketch};
 
@@ -27,7 +27,7 @@ use sketch::{Registers, Sketch};
 const MERGE_RECORDS: u64 = 56;
 
 /// Executes a HyperLogLog write. Returns `None` for any other command.
-pub(crate) fn write(on: &mut Applying<'_>, id: Id, args: Args<'_>) -> Option<Outcome> {
+pub(crate) fn write(on: &mut WriteContext<'_>, id: Id, args: Args<'_>) -> Option<Outcome> {
     Some(match id {
         Id::Pfadd => pfadd(on, args),
         Id::Pfmerge => pfmerge(on, args),
@@ -36,7 +36,7 @@ pub(crate) fn write(on: &mut Applying<'_>, id: Id, args: Args<'_>) -> Option<Out
 }
 
 /// Executes a HyperLogLog read. Returns `None` for any other command.
-pub(crate) fn read(on: &Reading<'_>, id: Id, args: Args<'_>) -> Option<Outcome> {
+pub(crate) fn read(on: &ReadContext<'_>, id: Id, args: Args<'_>) -> Option<Outcome> {
     (id == Id::Pfcount).then(|| pfcount(on, args))
 }
 
@@ -48,8 +48,8 @@ fn sketch<'a>(record: &'a Record<'_>) -> Result<Sketch<'a>, Stop> {
 }
 
 fn put(
-    on: &mut Applying<'_>,
-    place: &Place<'_>,
+    on: &mut WriteContext<'_>,
+    place: &KeyLocation<'_>,
     old: Option<&Record<'static>>,
     new: &[u8],
 ) -> Result<(), Stop> {
@@ -60,7 +60,7 @@ fn put(
 }
 
 /// PFADD key [element [element ...]].
-fn pfadd(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
+fn pfadd(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
     let place = on.place(args.at(1));
     let old = on.find_string(&place)?;
     let before = old.as_ref().map(sketch).transpose()?;
@@ -82,7 +82,7 @@ fn distinct(args: Args<'_>) -> impl Iterator<Item = &[u8]> {
 }
 
 /// PFCOUNT key [key ...].
-fn pfcount(on: &Reading<'_>, args: Args<'_>) -> Outcome {
+fn pfcount(on: &ReadContext<'_>, args: Args<'_>) -> Outcome {
     let mut all = Registers::default();
     for key in distinct(args) {
         if let Some(record) = on.find_string(key)? {
@@ -94,7 +94,7 @@ fn pfcount(on: &Reading<'_>, args: Args<'_>) -> Outcome {
 }
 
 /// PFMERGE destkey [sourcekey [sourcekey ...]].
-fn pfmerge(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
+fn pfmerge(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
     let (mut all, mut is_dense) = (Registers::default(), false);
     for key in distinct(args) {
         let place = on.place(key);

@@ -18,13 +18,13 @@ mod view;
 use quorate_api::{Args, CommandId as Id, Reply};
 
 pub(crate) use self::data_type::TYPE;
-use crate::context::applying::Applying;
+use crate::context::applying::WriteContext;
 use crate::context::number;
-use crate::context::reading::Reading;
+use crate::context::reading::ReadContext;
 use crate::context::stop::{Outcome, Stop};
 
 /// Executes a list write. Returns `None` for any other command.
-pub(crate) fn write(on: &mut Applying<'_>, id: Id, args: Args<'_>) -> Option<Outcome> {
+pub(crate) fn write(on: &mut WriteContext<'_>, id: Id, args: Args<'_>) -> Option<Outcome> {
     Some(match id {
         Id::Lpush | Id::Rpush | Id::Lpushx | Id::Rpushx => change::push(on, id, args),
         Id::Lpop | Id::Rpop => change::pop(on, id, args),
@@ -45,7 +45,7 @@ pub(crate) fn write(on: &mut Applying<'_>, id: Id, args: Args<'_>) -> Option<Out
 }
 
 /// Executes a list read. Returns `None` for any other command.
-pub(crate) fn read(on: &Reading<'_>, id: Id, args: Args<'_>) -> Option<Outcome> {
+pub(crate) fn read(on: &ReadContext<'_>, id: Id, args: Args<'_>) -> Option<Outcome> {
     Some(match id {
         Id::Llen => read::llen(on, args),
         Id::Lindex => read::lindex(on, args),

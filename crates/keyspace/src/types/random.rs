@@ -17,9 +17,9 @@ use quorate_engine::{EngineError, Reader};
 
 use super::dictionary::{Dictionary, Element, Form, Spread};
 use super::packed;
-use crate::context::reading::Reading;
+use crate::context::reading::ReadContext;
 use crate::context::stop::Stop;
-use crate::store::chance::Chance;
+use crate::store::chance::SplitMix;
 use crate::store::hint::EXPECTED_MAX;
 
 /// The average number of elements in a sampling window. Smaller windows need a larger share of
@@ -39,7 +39,7 @@ const DRAW_COST: u64 = 128;
 /// needed because the reply holds them all.
 pub(crate) const REPEATED_MAX: u64 = 1 << 20;
 
-impl Reading<'_> {
+impl ReadContext<'_> {
     /// Charges the read's budget for drawing from a collection of `there` elements: up to `count`
     /// distinct ones, or that many with repeats if `count` is negative. Counting reads would not be
     /// enough, because a draw need not read a record.
@@ -59,7 +59,7 @@ impl Reading<'_> {
 /// Picks one element at random. Returns `None` if the collection is empty.
 pub(crate) fn one(
     of: &Dictionary<'_>,
-    chance: &mut Chance,
+    chance: &mut SplitMix,
 ) -> Result<Option<Element>, EngineError> {
     match &of.form {
         Form::Packed { count: 0, .. } => Ok(None),
@@ -75,7 +75,7 @@ pub(crate) fn one(
 fn of_spread(
     of: &Dictionary<'_>,
     spread: &Spread,
-    chance: &mut Chance,
+    chance: &mut SplitMix,
 ) -> Result<Option<Element>, EngineError> {
     if spread.count == 0 {
         return Ok(None);
@@ -91,7 +91,7 @@ fn of_spread(
 
 /// Returns the positions to try in a collection of `count` elements. Each position is a range of
 /// hashes and an index within that range.
-fn draws(count: u64, chance: &mut Chance) -> impl Iterator<Item = ([u32; 2], u64)> {
+fn draws(count: u64, chance: &mut SplitMix) -> impl Iterator<Item = ([u32; 2], u64)> {
     let hashes = u64::from(u32::MAX) + 1;
     let width = (hashes * WINDOW_ELEMENTS / count.max(1)).max(1);
     let bound = |hash: u64| u32::try_from(hash).unwrap_or(u32::MAX);
@@ -106,7 +106,7 @@ fn draws(count: u64, chance: &mut Chance) -> impl Iterator<Item = ([u32; 2], u64
 
 /// Tells the engine which records [`one`] will probably read from each of these collections, given
 /// the random generator that it will use.
-pub(crate) fn expect(reader: &dyn Reader, upcoming: impl Iterator<Item = (Spread, Chance)>) {
+pub(crate) fn expect(reader: &dyn Reader, upcoming: impl Iterator<Item = (Spread, SplitMix)>) {
     let mut places = Vec::with_capacity(3 * EXPECTED_MAX);
     for (spread, mut chance) in upcoming {
         for ([first, _], before) in draws(spread.count, &mut chance) {
@@ -125,7 +125,7 @@ pub(crate) fn expect(reader: &dyn Reader, upcoming: impl Iterator<Item = (Spread
 pub(crate) fn different(
     of: &Dictionary<'_>,
     count: u64,
-    chance: &mut Chance,
+    chance: &mut SplitMix,
 ) -> Result<Vec<Element>, EngineError> {
     let all = of.len();
     if count == 1 {
@@ -160,7 +160,7 @@ pub(crate) fn different(
 pub(crate) fn repeated(
     of: &Dictionary<'_>,
     count: u64,
-    chance: &mut Chance,
+    chance: &mut SplitMix,
 ) -> Result<Vec<Element>, Stop> {
     let all = of.len();
     if count <= REPEATED_MAX && count.saturating_mul(DRAW_COST) < all {
@@ -176,7 +176,7 @@ pub(crate) fn repeated(
 pub(crate) fn among(
     mut elements: Vec<Element>,
     count: i64,
-    chance: &mut Chance,
+    chance: &mut SplitMix,
 ) -> Result<Vec<Element>, Stop> {
     let wanted = count.unsigned_abs();
     if count >= 0 {

@@ -4,10 +4,10 @@
 use quorate_api::{Args, CommandId, Kind, Reply, command};
 
 use super::editing::Editing;
-use crate::context::applying::Applying;
+use crate::context::applying::WriteContext;
 use crate::context::stop::Stop;
-use crate::layout::record::Brief;
-use crate::store::Place;
+use crate::layout::record::RecordSummary;
+use crate::store::KeyLocation;
 
 /// The type of a hash whose fields come with deadlines.
 const HASH_TIMES: &[u8] = b"hash-times";
@@ -15,14 +15,14 @@ const HASH_TIMES: &[u8] = b"hash-times";
 /// What happens to the key's old value.
 #[derive(Clone, Copy)]
 pub(crate) enum Old {
-    Replaced(Option<Brief>),
+    Replaced(Option<RecordSummary>),
     /// The restored elements are added to the old value.
     Kept,
 }
 
 /// The key that is restored.
 pub(crate) struct Target<'k> {
-    pub(crate) place: Place<'k>,
+    pub(crate) place: KeyLocation<'k>,
     pub(crate) old: Old,
     pub(crate) expire_ms: Option<u64>,
 }
@@ -55,7 +55,7 @@ impl<'k> Target<'k> {
     /// Opens the key for `elements` that have names: those of a set, a sorted set or a hash.
     pub(super) fn edit(
         self,
-        on: &mut Applying<'_>,
+        on: &mut WriteContext<'_>,
         Elements { kind, has_times, args, first }: Elements<'_>,
     ) -> Result<Editing<'k>, Stop> {
         if !args.len().saturating_sub(first).is_multiple_of(2 + usize::from(has_times)) {
@@ -70,6 +70,6 @@ impl<'k> Target<'k> {
     }
 }
 
-pub(crate) fn has_passed(on: &Applying<'_>, deadline_ms: Option<u64>) -> bool {
+pub(crate) fn has_passed(on: &WriteContext<'_>, deadline_ms: Option<u64>) -> bool {
     deadline_ms.is_some_and(|deadline_ms| deadline_ms <= on.expiry_clock())
 }

@@ -4,16 +4,16 @@
 use quorate_api::{Kind, Reply};
 use quorate_engine::EngineError;
 
-use crate::context::applying::Applying;
+use crate::context::applying::WriteContext;
 use crate::context::stop::Outcome;
-use crate::layout::record::Brief;
-use crate::store::{Place, tombstones};
+use crate::layout::record::RecordSummary;
+use crate::store::{KeyLocation, tombstones};
 
 /// Deletes the collection `old`, which has lost its last element.
 pub(super) fn remove_emptied(
-    on: &mut Applying<'_>,
-    place: &Place<'_>,
-    old: &Brief,
+    on: &mut WriteContext<'_>,
+    place: &KeyLocation<'_>,
+    old: &RecordSummary,
     kind: Kind,
 ) -> Result<(), EngineError> {
     on.remove(place, old)?;
@@ -28,9 +28,9 @@ pub(super) fn remove_emptied(
 /// Runs `put_back`, which returns elements to `key`. If that recreates the key, the key gets its
 /// former expiry time. Does nothing after that time, because the elements would have expired.
 pub(super) fn with_former_expiry(
-    on: &mut Applying<'_>,
+    on: &mut WriteContext<'_>,
     key: &[u8],
-    put_back: impl FnOnce(&mut Applying<'_>) -> Outcome,
+    put_back: impl FnOnce(&mut WriteContext<'_>) -> Outcome,
 ) -> Outcome {
     let place = on.place(key);
     let expire_ms = match on.find_brief(&place)? {

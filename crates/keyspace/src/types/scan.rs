@@ -4,7 +4,7 @@ use quorate_api::{Args, Kind, Reply};
 use quorate_engine::{EngineError, Found};
 
 use crate::context::number;
-use crate::context::reading::Reading;
+use crate::context::reading::ReadContext;
 use crate::context::stop::{Outcome, Stop};
 use crate::glob;
 use crate::types::dictionary::Dictionary;
@@ -19,14 +19,14 @@ const ONLY_NAMES_FORMAT: u64 = 3;
 pub(crate) struct Options<'a> {
     pub(crate) count: usize,
     pattern: Option<glob::Pattern<'a>>,
-    kind: Option<Wanted>,
+    kind: Option<TypeFilter>,
     /// NOVALUES or NOSCORES.
     only_names: bool,
 }
 
 /// The argument of TYPE.
 #[derive(Clone, Copy)]
-enum Wanted {
+enum TypeFilter {
     Kind(Kind),
     /// A type that doesn't exist: no key has it.
     Unknown,
@@ -35,7 +35,7 @@ enum Wanted {
 impl<'a> Options<'a> {
     /// Parses the options after the cursor; `of` is the type whose elements are scanned, if any.
     pub(crate) fn parse(
-        on: &Reading<'_>,
+        on: &ReadContext<'_>,
         mut rest: impl Iterator<Item = &'a [u8]>,
         of: Option<Kind>,
     ) -> Result<Self, Stop> {
@@ -63,7 +63,7 @@ impl<'a> Options<'a> {
                 options.pattern = (value != b"*").then(|| glob::Pattern::new(value));
             } else if of.is_none() && is("TYPE") {
                 let kind = Kind::from_name(value);
-                options.kind = Some(kind.map_or(Wanted::Unknown, Wanted::Kind));
+                options.kind = Some(kind.map_or(TypeFilter::Unknown, TypeFilter::Kind));
             } else {
                 return Err(Reply::syntax().into());
             }
@@ -72,12 +72,12 @@ impl<'a> Options<'a> {
     }
 
     /// True when `name` matches the pattern, or there is none.
-    fn matches(&self, on: &Reading<'_>, name: &[u8]) -> Result<bool, EngineError> {
+    fn matches(&self, on: &ReadContext<'_>, name: &[u8]) -> Result<bool, EngineError> {
         self.pattern.as_ref().map_or(Ok(true), |pattern| on.matches(pattern, name))
     }
 
     /// True when `key` matches the options.
-    pub(crate) fn admits(&self, on: &Reading<'_>, key: &[u8]) -> Result<bool, EngineError> {
+    pub(crate) fn admits(&self, on: &ReadContext<'_>, key: &[u8]) -> Result<bool, EngineError> {
         if !self.matches(on, key)? {
             return Ok(false);
         }
@@ -88,8 +88,8 @@ impl<'a> Options<'a> {
         let Some(record) = on.peek(key)? else { return Ok(false) };
         Ok(match self.kind {
             None => true,
-            Some(Wanted::Kind(kind)) => record.kind() == kind,
-            Some(Wanted::Unknown) => false,
+            Some(TypeFilter::Kind(kind)) => record.kind() == kind,
+            Some(TypeFilter::Unknown) => false,
         })
     }
 }
@@ -111,10 +111,15 @@ pub(crate) fn cursor(text: &[u8]) -> Option<u64> {
 }
 
 /// Adds an element's name to a reply, and its value if that is wanted.
-type Telling<'a> = &'a mut dyn FnMut(&[u8], Option<&Found<'_>>, &mut Vec<Reply>);
+type ReplyAppender<'a> = &'a mut dyn FnMut(&[u8], Option<&Found<'_>>, &mut Vec<Reply>);
 
 /// HSCAN, SSCAN, ZSCAN key cursor [MATCH pattern] [COUNT count] [NOVALUES | NOSCORES].
-pub(crate) fn elements(on: &Reading<'_>, args: Args<'_>, kind: Kind, take: Telling<'_>) -> Outcome {
+pub(crate) fn elements(
+    on: &ReadContext<'_>,
+    args: Args<'_>,
+    kind: Kind,
+    take: ReplyAppender<'_>,
+) -> Outcome {
     let cursor = cursor(args.at(2)).ok_or_else(|| Reply::err("invalid cursor"))?;
     let options = Options::parse(on, args.iter_from(3), Some(kind))?;
     let (mut found, mut next) = (Vec::new(), 0);

@@ -24,10 +24,10 @@ pub(crate) use self::change::adds_one;
 pub(crate) use self::data_type::TYPE;
 use self::order::Direction;
 pub(crate) use self::read::members_in_order;
-use self::request::By;
+use self::request::RangeKind;
 pub(crate) use self::score::parse_weight;
-use crate::context::applying::Applying;
-use crate::context::reading::Reading;
+use crate::context::applying::WriteContext;
+use crate::context::reading::ReadContext;
 use crate::context::stop::{Outcome, Stop};
 use crate::layout::record::Record;
 use crate::layout::space::KeyBuf;
@@ -35,14 +35,14 @@ use crate::types::dictionary::{Dictionary, Spread};
 use crate::types::returns::with_former_expiry;
 
 /// Executes a sorted set write. Returns `None` for any other command.
-pub(crate) fn write(on: &mut Applying<'_>, id: Id, args: Args<'_>) -> Option<Outcome> {
+pub(crate) fn write(on: &mut WriteContext<'_>, id: Id, args: Args<'_>) -> Option<Outcome> {
     Some(match id {
         Id::Zadd | Id::Zincrby => change::zadd(on, id, args),
         Id::ZsetReturn => with_former_expiry(on, args.at(1), |on| change::zadd(on, Id::Zadd, args)),
         Id::Zrem => change::zrem(on, args),
-        Id::Zremrangebyrank => change::zremrange(on, By::Rank, args),
-        Id::Zremrangebyscore => change::zremrange(on, By::Score, args),
-        Id::Zremrangebylex => change::zremrange(on, By::Name, args),
+        Id::Zremrangebyrank => change::zremrange(on, RangeKind::Rank, args),
+        Id::Zremrangebyscore => change::zremrange(on, RangeKind::Score, args),
+        Id::Zremrangebylex => change::zremrange(on, RangeKind::Name, args),
         Id::Zpopmin => change::zpop(on, Direction::Up, args),
         Id::Zpopmax => change::zpop(on, Direction::Down, args),
         Id::Zmpop => change::zmpop(on, 1, args),
@@ -55,15 +55,15 @@ pub(crate) fn write(on: &mut Applying<'_>, id: Id, args: Args<'_>) -> Option<Out
 }
 
 /// Executes a sorted set read. Returns `None` for any other command.
-pub(crate) fn read(on: &Reading<'_>, id: Id, args: Args<'_>) -> Option<Outcome> {
+pub(crate) fn read(on: &ReadContext<'_>, id: Id, args: Args<'_>) -> Option<Outcome> {
     Some(match id {
         Id::Zscore => read::zscore(on, args),
         Id::Zmscore => read::zmscore(on, args),
         Id::Zcard => read::zcard(on, args),
         Id::Zrank => read::zrank(on, Direction::Up, args),
         Id::Zrevrank => read::zrank(on, Direction::Down, args),
-        Id::Zcount => read::zcount(on, By::Score, args),
-        Id::Zlexcount => read::zcount(on, By::Name, args),
+        Id::Zcount => read::zcount(on, RangeKind::Score, args),
+        Id::Zlexcount => read::zcount(on, RangeKind::Name, args),
         Id::Zrange
         | Id::Zrevrange
         | Id::Zrangebyscore

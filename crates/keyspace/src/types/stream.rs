@@ -46,8 +46,8 @@ pub(crate) use self::cursor::Cursor;
 pub(crate) use self::data_type::TYPE;
 pub(crate) use self::group::has_had_groups;
 pub(crate) use self::wait::{awaits, first_delivery_ms, supply};
-use crate::context::applying::Applying;
-use crate::context::reading::Reading;
+use crate::context::applying::WriteContext;
+use crate::context::reading::ReadContext;
 use crate::context::stop::Outcome;
 
 /// From this cluster format on, streams support the options that came with Redis 7.4 and 8:
@@ -55,7 +55,7 @@ use crate::context::stop::Outcome;
 const OPTIONS_FORMAT: u64 = 3;
 
 /// Executes a stream write. Returns `None` for any other command.
-pub(crate) fn write(on: &mut Applying<'_>, id: Id, args: Args<'_>) -> Option<Outcome> {
+pub(crate) fn write(on: &mut WriteContext<'_>, id: Id, args: Args<'_>) -> Option<Outcome> {
     Some(match id {
         Id::Xadd => change::xadd(on, args),
         Id::Xtrim => change::xtrim(on, args),
@@ -75,7 +75,7 @@ pub(crate) fn write(on: &mut Applying<'_>, id: Id, args: Args<'_>) -> Option<Out
 }
 
 /// Executes a stream read. Returns `None` for any other command.
-pub(crate) fn read(on: &Reading<'_>, id: Id, args: Args<'_>) -> Option<Outcome> {
+pub(crate) fn read(on: &ReadContext<'_>, id: Id, args: Args<'_>) -> Option<Outcome> {
     Some(match id {
         Id::Xlen => read::xlen(on, args),
         Id::Xrange | Id::Xrevrange => read::xrange(on, id, args),

@@ -20,7 +20,7 @@ use quorate_engine::{EngineError, Reader};
 
 use super::layout;
 use super::view::{Order, View, continue_if, visit, visit_prefix};
-use super::writer::{Doomed, Writer};
+use super::writer::{KeyToDelete, Writer};
 use crate::context::number;
 use crate::context::stop::{Outcome, Stop};
 use crate::layout::codec::numbers;
@@ -208,7 +208,7 @@ fn first_keys(
     writer: &Writer<'_>,
     id: i64,
     within: Option<&OwnKeys>,
-) -> Result<(Vec<Doomed>, usize), Stop> {
+) -> Result<(Vec<KeyToDelete>, usize), Stop> {
     let (mut names, mut bytes) = (Vec::new(), 0);
     visit_keys(writer.store.metered(), id, within, |key| {
         names.push(key.to_vec());
@@ -218,7 +218,7 @@ fn first_keys(
     let (mut keys, mut bytes) = (Vec::new(), 0);
     for name in names {
         let record = writer.get(&name)?.ok_or_else(|| damaged("key of a lease"))?;
-        keys.push(Doomed::new(&name, &record)?);
+        keys.push(KeyToDelete::new(&name, &record)?);
         bytes += KEY_BYTES + name.len() + record.len();
         if bytes > LEASE_END_BYTES_MAX {
             break;
@@ -228,7 +228,7 @@ fn first_keys(
 }
 
 /// Deletes `keys` in one revision.
-fn delete(writer: &mut Writer<'_>, keys: Vec<Doomed>) -> Result<(), EngineError> {
+fn delete(writer: &mut Writer<'_>, keys: Vec<KeyToDelete>) -> Result<(), EngineError> {
     keys.into_iter().try_for_each(|key| writer.delete(key))?;
     writer.end_revision()
 }
@@ -237,7 +237,7 @@ fn delete(writer: &mut Writer<'_>, keys: Vec<Doomed>) -> Result<(), EngineError>
 fn end(
     writer: &mut Writer<'_>,
     (id, deadline_ms): (i64, i64),
-    keys: Vec<Doomed>,
+    keys: Vec<KeyToDelete>,
 ) -> Result<(), EngineError> {
     writer.store.delete(layout::lease(id).as_slice())?;
     writer.store.delete(layout::deadline(deadline_ms, id).as_slice())?;

@@ -13,7 +13,7 @@ use quorate_engine::{EngineError, Found, Reader as _};
 use super::VERSIONED_KEYS;
 use super::layout::{self, Action, Change, Head};
 use super::view::{Order, View};
-use crate::context::applying::Applying;
+use crate::context::applying::WriteContext;
 use crate::context::budget::reply_too_large;
 use crate::context::stop::Stop;
 use crate::layout::versioned_state::State;
@@ -32,13 +32,13 @@ struct Pending {
 }
 
 /// A key that is about to be deleted.
-pub(super) struct Doomed {
+pub(super) struct KeyToDelete {
     key: Bytes,
     head: Head,
     record_bytes: usize,
 }
 
-impl Doomed {
+impl KeyToDelete {
     pub(super) fn new(key: &[u8], record: &Found<'_>) -> Result<Self, EngineError> {
         let key = Bytes::copy_from_slice(key);
         Ok(Self { key, head: Head::of(record)?, record_bytes: record.len() })
@@ -64,7 +64,7 @@ pub(super) struct Writer<'a> {
 }
 
 impl<'a> Writer<'a> {
-    pub(super) fn new(on: &'a mut Applying<'_>) -> Self {
+    pub(super) fn new(on: &'a mut WriteContext<'_>) -> Self {
         // Most records that are read don't go into the reply. Those that do are counted in `look`.
         on.store.metered_mut().begin_reply(false);
         Self {
@@ -139,7 +139,7 @@ impl<'a> Writer<'a> {
             view.walk(range, view.state.revision, Order::Ascending, &mut |key, record| {
                 // A dry run must end before the list of keys fills the memory.
                 self.store.metered().keep_reply(key.len())?;
-                doomed.push(Doomed::new(key, record)?);
+                doomed.push(KeyToDelete::new(key, record)?);
                 Ok(ControlFlow::Continue(()))
             })
         })?;
@@ -152,8 +152,8 @@ impl<'a> Writer<'a> {
     }
 
     /// Deletes one key.
-    pub(super) fn delete(&mut self, doomed: Doomed) -> Result<(), EngineError> {
-        let Doomed { key, head, record_bytes: mut replaced_bytes } = doomed;
+    pub(super) fn delete(&mut self, doomed: KeyToDelete) -> Result<(), EngineError> {
+        let KeyToDelete { key, head, record_bytes: mut replaced_bytes } = doomed;
         let (revision, present) = (self.begin_change(), layout::present(&key));
         if head.mod_revision == revision {
             // This revision also put the key. Keep that value with the put, or its event would lose

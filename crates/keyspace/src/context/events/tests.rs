@@ -4,9 +4,9 @@
 //! that are applied while a read-only copy temporarily replaces the keyspace.
 
 use crate::store::changes::{Change, KeyChange};
-use crate::testing::Play;
+use crate::testing::TestKeyspace;
 
-impl Play {
+impl TestKeyspace {
     /// The keyspace events since the last call, as `name key, name key`.
     pub(crate) fn events(&mut self) -> String {
         let events = self.keyspace.take_changes().into_iter().filter_map(|change| match change {
@@ -20,8 +20,8 @@ impl Play {
 }
 
 /// Returns a test keyspace with all event classes enabled.
-fn heard() -> Play {
-    let mut play = Play::in_format(3);
+fn heard() -> TestKeyspace {
+    let mut play = TestKeyspace::in_format(3);
     assert_eq!(play.say("KEY.EVENTS KEAnoc"), "OK");
     play
 }
@@ -44,7 +44,7 @@ fn a_write_first_emits_events_for_the_expired_data_that_it_finds() {
 
 #[test]
 fn classes_that_older_members_refuse_wait_for_their_format() {
-    let mut play = Play::in_format(2);
+    let mut play = TestKeyspace::in_format(2);
     assert_eq!(play.say("KEY.EVENTS E$"), "OK");
     for letters in ["En", "Eo", "Ec"] {
         assert!(play.run(&format!("KEY.EVENTS {letters}")).is_error());

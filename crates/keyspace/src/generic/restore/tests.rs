@@ -6,7 +6,7 @@ use quorate_rdb::{
     Consumer, Counters, Dump, Entry, Field, Group, Id, Pending, Piece, Rebuild, words,
 };
 
-use crate::testing::{Play, audit, play_on};
+use crate::testing::{TestKeyspace, audit, play_on};
 
 const SYNTAX: &str = "(Err) syntax error";
 const WRONG_TYPE: &str = "(WrongType) Operation against a key holding the wrong kind of value";
@@ -52,7 +52,7 @@ fn values() -> Vec<Vec<Piece>> {
 fn a_value_is_the_same_whether_it_comes_whole_packed_or_in_pieces() {
     for pieces in values() {
         assert!(pieces.len() > 2);
-        let mut play = Play::in_format(3);
+        let mut play = TestKeyspace::in_format(3);
         let head =
             |name, key| [name, key, "1900000000000", "REPLACE", "ABSTTL"].map(Vec::from).to_vec();
         let (mut whole, mut packed) = (head("KV.RESTORE", "whole"), head("KV.LOAD", "packed"));
@@ -82,7 +82,7 @@ fn a_value_is_the_same_whether_it_comes_whole_packed_or_in_pieces() {
 #[test]
 fn a_rejected_piece_changes_nothing_and_a_piece_after_the_expiry_removes_the_key() {
     play_on(
-        Play::in_format(3),
+        TestKeyspace::in_format(3),
         &[
             ("RESTORE-PIECE k 0 APPEND list a", "OK"),
             ("RESTORE-PIECE k 0 append list b", "OK"),

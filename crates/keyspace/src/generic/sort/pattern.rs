@@ -5,13 +5,13 @@ use quorate_api::limits::KEY_BYTES_MAX;
 use quorate_api::scope::check_derived_key;
 use quorate_api::{Kind, Reply};
 
-use crate::context::reading::Reading;
+use crate::context::reading::ReadContext;
 use crate::context::stop::{Outcome, Stop};
 use crate::layout::space;
 use crate::store::hint;
 use crate::store::hint::EXPECTED_MAX;
 use crate::types::dictionary::{self, Dictionary};
-use crate::types::hash::expiry::Gone;
+use crate::types::hash::expiry::ExpiredFields;
 
 pub(super) enum Pattern<'a> {
     /// `#`: the element itself.
@@ -44,7 +44,7 @@ impl<'a> Pattern<'a> {
     /// Looks up the value for each of `elements`; nil if there is none.
     pub(super) fn visit(
         &self,
-        on: &Reading<'_>,
+        on: &ReadContext<'_>,
         elements: &[Bytes],
         take: &mut dyn FnMut(&Bytes, Reply) -> Result<(), Stop>,
     ) -> Result<(), Stop> {
@@ -73,7 +73,7 @@ impl<'a> Pattern<'a> {
 }
 
 /// The string at `key`, or a field of the hash there; nil for other types.
-fn value_of(on: &Reading<'_>, key: &[u8], field: Option<&[u8]>) -> Outcome {
+fn value_of(on: &ReadContext<'_>, key: &[u8], field: Option<&[u8]>) -> Outcome {
     if let Some(served) = &on.databases.served {
         check_derived_key(served, on.db, key)?;
     }
@@ -81,7 +81,7 @@ fn value_of(on: &Reading<'_>, key: &[u8], field: Option<&[u8]>) -> Outcome {
     match (field, record.kind()) {
         (None, Kind::String) => Ok(record.reply(on.copies)),
         (Some(field), Kind::Hash) => match Dictionary::of(on.reader, &record)?.get(field)? {
-            Some(value) if !Gone::of(on, &record).has(field)? => {
+            Some(value) if !ExpiredFields::of(on, &record).has(field)? => {
                 Ok(dictionary::reply(&value, on.copies))
             }
             _ => Ok(Reply::Nil),

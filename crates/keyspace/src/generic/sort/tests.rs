@@ -4,7 +4,7 @@
 use quorate_api::{OwnedArgs, command};
 
 use super::*;
-use crate::testing::{Dice, Play, audit, play, show, words};
+use crate::testing::{Dice, TestKeyspace, audit, play, show, words};
 
 const WRONG_TYPE: &str = "(WrongType) Operation against a key holding the wrong kind of value";
 
@@ -88,7 +88,7 @@ fn a_key_that_expires_between_entries_counts_as_missing() {
 }
 
 /// Executes SORT with STORE as the leader does, and returns the number of stored elements.
-fn store(play: &mut Play, line: &str) -> usize {
+fn store(play: &mut TestKeyspace, line: &str) -> usize {
     let args = OwnedArgs::new(words(line));
     let args = args.as_args();
     let spec = command::spec(Id::Sort);
@@ -106,7 +106,7 @@ fn store(play: &mut Play, line: &str) -> usize {
 
 #[test]
 fn store_replaces_the_destination_with_a_list() {
-    let mut play = Play::default();
+    let mut play = TestKeyspace::default();
     for line in ["RPUSH l 3 1 2", "SET v1 one", "SET to x EX 100"] {
         play.run(line);
     }
@@ -136,7 +136,7 @@ fn a_result_above_the_argument_limit_is_stored_by_several_commands() {
 #[test]
 fn sort_holds_no_more_memory_than_the_reply_limit() {
     const VALUES: usize = 300;
-    let mut play = Play::default();
+    let mut play = TestKeyspace::default();
     let value = "v".repeat(OUTPUT_BYTES_MAX / (VALUES - 20));
     play.run(&format!("SET k1 {value}"));
     for _ in 0..VALUES {
@@ -157,7 +157,7 @@ fn sort_holds_no_more_memory_than_the_reply_limit() {
 fn small_and_large_collections_are_sorted_as_a_model_says() {
     for seed in 0..6 {
         println!("seed {seed}");
-        let (mut play, mut dice) = (Play::default(), Dice(seed));
+        let (mut play, mut dice) = (TestKeyspace::default(), Dice(seed));
         let count = if seed % 2 == 0 { 40 } else { 300 };
         // Each number occurs once, so that sets have as many elements as lists.
         let mut all: Vec<i64> = (0..count).collect();

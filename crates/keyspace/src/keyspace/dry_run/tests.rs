@@ -5,7 +5,7 @@ use quorate_api::{OwnedArgs, command};
 
 use super::*;
 use crate::layout::revision::Moment;
-use crate::testing::{Dice, Play, START_MS, audit, words};
+use crate::testing::{Dice, START_MS, TestKeyspace, audit, words};
 
 /// Returns a random command for a script.
 fn line(dice: &mut Dice) -> String {
@@ -50,7 +50,7 @@ fn line(dice: &mut Dice) -> String {
     }
 }
 
-fn moment(play: &Play) -> Moment {
+fn moment(play: &TestKeyspace) -> Moment {
     let index = play.keyspace.applied() + 1;
     Moment { index, timestamp_ms: play.now_ms, seed: index ^ 0x5eed }
 }
@@ -76,7 +76,7 @@ fn trial(keyspace: &mut Keyspace, moment: Moment, lines: &[String]) -> (Vec<(Str
 #[test]
 fn applying_the_writes_of_a_dry_run_produces_the_same_state() {
     for seed in 0..30 {
-        let (mut dice, mut play) = (Dice(seed), Play::default());
+        let (mut dice, mut play) = (Dice(seed), TestKeyspace::default());
         for _ in 0..40 {
             play.now_ms += dice.below(30);
             let lines: Vec<_> = (0..dice.below(12)).map(|_| line(&mut dice)).collect();
@@ -103,7 +103,7 @@ fn applying_the_writes_of_a_dry_run_produces_the_same_state() {
 
 #[test]
 fn each_random_command_in_a_script_uses_a_new_seed() {
-    let mut play = Play::default();
+    let mut play = TestKeyspace::default();
     (0..64).for_each(|n| drop(play.say(&format!("SET k{n} v"))));
     let spec = command::lookup(b"RANDOMKEY").unwrap();
     let args = OwnedArgs::new(["RANDOMKEY"]);

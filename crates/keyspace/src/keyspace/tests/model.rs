@@ -177,12 +177,12 @@ impl ConcatAll for [BTreeSet<String>; 2] {
 
 /// What one entry did, so that it can be repeated on another replica.
 #[derive(Clone)]
-enum Deed {
+enum RecordedEntry {
     Command(u8, String),
     Housekeep(usize, usize),
 }
 
-type Entry = (Moment, Vec<Deed>);
+type Entry = (Moment, Vec<RecordedEntry>);
 
 fn repeat(keyspace: &mut Keyspace, entries: &[Entry]) {
     for (moment, deeds) in entries {
@@ -194,13 +194,13 @@ fn repeat(keyspace: &mut Keyspace, entries: &[Entry]) {
     }
 }
 
-fn do_deed(keyspace: &mut Keyspace, deed: &Deed) -> String {
+fn do_deed(keyspace: &mut Keyspace, deed: &RecordedEntry) -> String {
     match deed {
-        Deed::Command(db, line) => {
+        RecordedEntry::Command(db, line) => {
             let (spec, args) = args(line);
             show(&keyspace.apply(*db, spec, args.as_args()).unwrap())
         }
-        Deed::Housekeep(expire_max, clear_max) => {
+        RecordedEntry::Housekeep(expire_max, clear_max) => {
             keyspace.housekeep(*expire_max, *clear_max).unwrap();
             String::new()
         }
@@ -241,7 +241,7 @@ struct Watched {
 }
 
 impl Watched {
-    fn take(play: &mut Play, model: &Model, db: u8, key: String) -> Self {
+    fn take(play: &mut TestKeyspace, model: &Model, db: u8, key: String) -> Self {
         play.db = db;
         let Reply::Array(parts) = play.run(&format!("REVISIONS {key}")) else { panic!("no list") };
         let [Reply::Int(revision), Reply::Int(seen)] = parts.as_slice() else {
@@ -255,7 +255,7 @@ impl Watched {
         Self { db, key, revision, seen, present, version, whole }
     }
 
-    fn check(&self, play: &mut Play, model: &Model) {
+    fn check(&self, play: &mut TestKeyspace, model: &Model) {
         let Self { db, revision, seen, .. } = *self;
         let watch = WatchRef { db, key: self.key.as_bytes(), revision, seen };
         let holds = play.entry(|keyspace| keyspace.watches_hold([watch]).unwrap());
@@ -269,7 +269,7 @@ impl Watched {
     }
 }
 
-fn check_all(play: &mut Play, model: &Model) {
+fn check_all(play: &mut TestKeyspace, model: &Model) {
     for db in 0..DBS {
         play.db = db;
         let Reply::Array(keys) = play.run("KEYS *") else { panic!("no list") };
@@ -297,7 +297,7 @@ fn random_commands_agree_with_the_model_and_repeat_on_other_replicas() {
 
 fn one_run(seed: u64) {
     let mut dice = Dice(seed);
-    let mut play = Play::default();
+    let mut play = TestKeyspace::default();
     let mut model = Model { now_ms: play.now_ms, ..Model::default() };
     let mut entries: Vec<Entry> = Vec::new();
     let mut watches: Vec<Watched> = Vec::new();
@@ -311,13 +311,13 @@ fn one_run(seed: u64) {
         play.keyspace.begin(moment);
         for _ in 0..=dice.below(3) {
             let deed = if dice.below(12) == 0 {
-                Deed::Housekeep(dice.pick(&[0, 1, 5]), dice.pick(&[0, 1, 5]))
+                RecordedEntry::Housekeep(dice.pick(&[0, 1, 5]), dice.pick(&[0, 1, 5]))
             } else {
                 let db = u8::try_from(dice.below(u64::from(DBS))).unwrap();
-                Deed::Command(db, random_line(&mut dice))
+                RecordedEntry::Command(db, random_line(&mut dice))
             };
             let reply = do_deed(&mut play.keyspace, &deed);
-            if let Deed::Command(db, line) = &deed {
+            if let RecordedEntry::Command(db, line) = &deed {
                 assert_eq!(reply, model.run(*db, line), "step {step}, database {db}: {line}");
             }
             deeds.push(deed);
@@ -349,13 +349,13 @@ fn one_run(seed: u64) {
 }
 
 /// Copies the state of `play` into another keyspace.
-fn copy_of(play: &Play) -> Play {
+fn copy_of(play: &TestKeyspace) -> TestKeyspace {
     let mut restore = crate::snapshot::Restore::new(engine());
     restore.feed(&play.snapshot()).unwrap();
-    Play { keyspace: restore.finish().unwrap(), now_ms: play.now_ms, db: 0 }
+    TestKeyspace { keyspace: restore.finish().unwrap(), now_ms: play.now_ms, db: 0 }
 }
 
-fn check_replicas(play: &Play, entries: &[Entry], (snapshot, from): &(Vec<u8>, usize)) {
+fn check_replicas(play: &TestKeyspace, entries: &[Entry], (snapshot, from): &(Vec<u8>, usize)) {
     let mut replica = Keyspace::open(engine()).unwrap();
     repeat(&mut replica, entries);
     let mut restore = crate::snapshot::Restore::new(engine());
@@ -365,7 +365,7 @@ fn check_replicas(play: &Play, entries: &[Entry], (snapshot, from): &(Vec<u8>, u
     let stream = play.snapshot();
     for keyspace in [replica, late] {
         assert_eq!(keyspace.digest(), play.keyspace.digest());
-        let replica = Play { keyspace, ..Play::default() };
+        let replica = TestKeyspace { keyspace, ..TestKeyspace::default() };
         assert!(replica.snapshot() == stream, "equal states give equal bytes");
     }
 }

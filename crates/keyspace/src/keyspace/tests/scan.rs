@@ -7,7 +7,7 @@ use super::*;
 use crate::testing::{Dice, play};
 
 /// One call: returns the next cursor and the keys.
-fn page(play: &mut Play, line: &str) -> (String, Vec<String>) {
+fn page(play: &mut TestKeyspace, line: &str) -> (String, Vec<String>) {
     let Reply::Array(parts) = play.run(line) else { panic!("{line}: no list") };
     as_page(&parts)
 }
@@ -43,7 +43,7 @@ fn options_are_checked_as_in_redis() {
 
 #[test]
 fn a_cursor_beyond_every_key_ends_the_scan() {
-    let mut play = Play::default();
+    let mut play = TestKeyspace::default();
     play.run("SET foo 1");
     for cursor in [u64::MAX, 1 << 63, 16_384 << 48] {
         assert_eq!(page(&mut play, &format!("SCAN {cursor}")), ("0".to_owned(), vec![]));
@@ -52,7 +52,7 @@ fn a_cursor_beyond_every_key_ends_the_scan() {
 
 #[test]
 fn a_cursor_remains_valid_on_a_node_restored_from_a_snapshot() {
-    let mut play = Play::default();
+    let mut play = TestKeyspace::default();
     for number in 0..100 {
         play.run(&format!("SET key:{number} v"));
     }
@@ -76,7 +76,7 @@ fn keys_that_exist_throughout_a_scan_are_returned_once() {
     for seed in 0..20 {
         println!("seed {seed}");
         let mut dice = Dice(seed);
-        let mut play = Play::default();
+        let mut play = TestKeyspace::default();
         let tag = dice.pick(&["", "{tag}"]);
         for number in 0..60 {
             play.run(&format!("SET {tag}stays:{number} v"));
@@ -132,8 +132,8 @@ fn scan_all(mut next: impl FnMut(&str, usize) -> (String, Vec<String>)) -> Vec<S
     panic!("no end; at {cursor}");
 }
 
-fn with_keys(tag: &str, count: usize) -> (Play, Vec<String>) {
-    let mut play = Play::default();
+fn with_keys(tag: &str, count: usize) -> (TestKeyspace, Vec<String>) {
+    let mut play = TestKeyspace::default();
     let mut keys: Vec<_> = (0..count).map(|number| format!("{tag}user:{number}")).collect();
     keys.iter().for_each(|key| drop(play.run(&format!("SET {key} v"))));
     keys.sort();
@@ -175,7 +175,7 @@ fn a_scan_can_alternate_with_members_of_an_older_version_with_finer_cursors() {
 #[test]
 fn keys_between_two_cursors_are_returned_in_one_page() {
     // No two short keys have positions so close to each other, so the records are made by hand.
-    let mut play = Play::default();
+    let mut play = TestKeyspace::default();
     play.entry(|keyspace| {
         let store = keyspace.store_for_test();
         for (position, key) in [(5, "a"), (5, "b"), (511, "c"), (512, "d")] {

@@ -16,10 +16,10 @@ use std::ops::ControlFlow;
 
 use quorate_engine::EngineError;
 
-use crate::context::reading::Reading;
+use crate::context::reading::ReadContext;
 use crate::layout::slot::{HASH_BITS, SLOTS};
 use crate::layout::space::{self, KeyBuf};
-use crate::store::chance::Chance;
+use crate::store::chance::SplitMix;
 
 /// One seek costs about as much as scanning this many records.
 const SEARCH_RECORDS: u64 = 16;
@@ -45,8 +45,8 @@ pub(super) struct Share {
 }
 
 pub(super) struct Candidates<'a, 'r> {
-    on: &'a Reading<'r>,
-    chance: Chance,
+    on: &'a ReadContext<'r>,
+    chance: SplitMix,
     /// The drawn keys, each with a random number. If there are too many, the highest numbers are
     /// dropped.
     keys: BinaryHeap<(u64, u8, Vec<u8>)>,
@@ -56,8 +56,8 @@ pub(super) struct Candidates<'a, 'r> {
 }
 
 impl<'a, 'r> Candidates<'a, 'r> {
-    pub(super) fn new(on: &'a Reading<'r>, seed: u64) -> Self {
-        Self { on, chance: Chance::new(seed), keys: BinaryHeap::new(), bound: u64::MAX, bytes: 0 }
+    pub(super) fn new(on: &'a ReadContext<'r>, seed: u64) -> Self {
+        Self { on, chance: SplitMix::new(seed), keys: BinaryHeap::new(), bound: u64::MAX, bytes: 0 }
     }
 
     /// The keys in random order, so that any prefix of the list is a fair sample, too.
@@ -185,7 +185,7 @@ impl<'a, 'r> Candidates<'a, 'r> {
 }
 
 /// The `count` cache keys that expire next, or fewer if many other keys expire before them.
-pub(super) fn next_to_expire(on: &Reading<'_>, count: u64) -> Result<Drawn, EngineError> {
+pub(super) fn next_to_expire(on: &ReadContext<'_>, count: u64) -> Result<Drawn, EngineError> {
     let (index, mut keys, mut bytes) = (KeyBuf::new(space::EXPIRY), Drawn::new(), 0);
     let mut skips_left = SKIPS_MIN.max(count * SEARCH_RECORDS);
     visit(on, index.as_slice(), &index.end(), |record| {
@@ -204,14 +204,17 @@ pub(super) fn next_to_expire(on: &Reading<'_>, count: u64) -> Result<Drawn, Engi
 }
 
 /// The key of a record of the expiry index; `None` if it is flushed or foreign.
-fn of_expiry<'k>(on: &Reading<'_>, index: &'k [u8]) -> Result<Option<(u8, &'k [u8])>, EngineError> {
+fn of_expiry<'k>(
+    on: &ReadContext<'_>,
+    index: &'k [u8],
+) -> Result<Option<(u8, &'k [u8])>, EngineError> {
     let (_, physical, key) = space::parts_of_expiry(index)?;
     Ok(on.databases.of_own(physical, key).map(|db| (db, key)))
 }
 
 /// Visits the records of an index, until `visitor` fails.
 fn visit(
-    on: &Reading<'_>,
+    on: &ReadContext<'_>,
     from: &[u8],
     to: &[u8],
     mut visitor: impl FnMut(&[u8]) -> Result<ControlFlow<()>, EngineError>,

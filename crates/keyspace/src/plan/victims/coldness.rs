@@ -7,7 +7,7 @@ use quorate_engine::EngineError;
 use super::{SAMPLES_MIN, Sample};
 use crate::generic::memory;
 use crate::keyspace::frozen::Frozen;
-use crate::store::chance::Chance;
+use crate::store::chance::SplitMix;
 use crate::store::usage::{KeyHash, Usage};
 
 /// The number of coldness classes. Class 0 is the warmest. Two classes correspond to a factor of
@@ -37,7 +37,7 @@ impl Frozen {
             if candidates == 0 {
                 return Ok(classes);
             }
-            let chance = Chance::new(seed);
+            let chance = SplitMix::new(seed);
             let mut sample =
                 Sample { on, eviction: &eviction, chance, ranked: Vec::new(), bytes: 0 };
             let mut sampled = 0_u64;

@@ -11,7 +11,7 @@ use tempfile::TempDir;
 use super::candidates::{Candidates, Share};
 use crate::keyspace::Keyspace;
 use crate::layout::system_space::CLUSTER_FORMAT;
-use crate::testing::{Dice, Play, START_MS, words};
+use crate::testing::{Dice, START_MS, TestKeyspace, words};
 
 /// The number of evictable keys. They are evaluated in groups, by their deadlines or their names.
 const KEYS: u64 = 1000;
@@ -38,18 +38,18 @@ fn dice() -> Dice {
 }
 
 /// A keyspace in memory, and one whose records are mostly on the disk.
-fn on_both_engines() -> [(Play, Option<TempDir>); 2] {
+fn on_both_engines() -> [(TestKeyspace, Option<TempDir>); 2] {
     let dir = tempfile::tempdir().unwrap();
     let options = DiskOptions { cache_bytes: 256 * 1024, flush_bytes: 64 * 1024 };
     let mut disk = DiskFactory::new(options).fresh(dir.path()).unwrap();
     disk.seal(b"").unwrap();
     let keyspace = Keyspace::open(Box::new(Attended::inline(disk))).unwrap();
-    let mut on_disk = Play { keyspace, ..Play::default() };
+    let mut on_disk = TestKeyspace { keyspace, ..TestKeyspace::default() };
     on_disk.entry(|keyspace| keyspace.system_put(CLUSTER_FORMAT, vec![3].into()).unwrap());
-    [(Play::in_format(3), None), (on_disk, Some(dir))]
+    [(TestKeyspace::in_format(3), None), (on_disk, Some(dir))]
 }
 
-fn set_policy(play: &mut Play, policy: &str) {
+fn set_policy(play: &mut TestKeyspace, policy: &str) {
     assert_eq!(play.say(&format!("EVICTION.SET maxmemory-policy {policy}")), "OK");
 }
 
@@ -59,7 +59,7 @@ fn number_of(key: &[u8]) -> u64 {
 }
 
 /// Chooses about 50 victims `rounds` times from the same state, and returns their numbers.
-fn victims(play: &Play, rounds: u32, dice: &mut Dice) -> Vec<u64> {
+fn victims(play: &TestKeyspace, rounds: u32, dice: &mut Dice) -> Vec<u64> {
     let keys: u64 = play.keyspace.databases().iter().map(|row| row.keys).sum();
     let frozen = play.keyspace.freeze();
     let round = |_| frozen.victims(50 * 150, keys * 150, dice.roll()).unwrap().keys;

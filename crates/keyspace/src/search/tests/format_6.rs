@@ -6,7 +6,7 @@ use quorate_api::{OwnedArgs, Reply, command};
 
 use super::{Indexing, finish_indexing, random_write, restart, with};
 use crate::layout::{space, system_space};
-use crate::testing::{Dice, Play, audit, records, words};
+use crate::testing::{Dice, TestKeyspace, audit, records, words};
 use crate::{Budget, Read};
 
 const VECTOR: &str = "VECTOR FLAT 6 TYPE FLOAT32 DIM 1 DISTANCE_METRIC L2";
@@ -28,7 +28,7 @@ const SEARCHES: &[&str] = &[
     r#""@v:[VECTOR_RANGE 1 $v]" PARAMS 2 v AAAA"#,
 ];
 
-fn upgrade(play: &mut Play) {
+fn upgrade(play: &mut TestKeyspace) {
     let format = Bytes::from_static(&[6]);
     play.entry(|keyspace| keyspace.system_put(system_space::CLUSTER_FORMAT, format).unwrap());
 }
@@ -106,13 +106,13 @@ fn results_order_and_scores_equal_those_of_a_scan_before_during_and_after_the_up
 }
 
 /// Returns the work of a search, in records.
-fn work(play: &Play, search: &str) -> u64 {
+fn work(play: &TestKeyspace, search: &str) -> u64 {
     let before = play.keyspace.spent().records;
     play.read(&format!("FT.SEARCH h {search} DIALECT 2"));
     play.keyspace.spent().records - before
 }
 
-fn with_documents(count: u32) -> Play {
+fn with_documents(count: u32) -> TestKeyspace {
     let mut play = with(&[&format!("FT.CREATE h SCHEMA g TAG n NUMERIC t TEXT v {VECTOR}")]);
     for number in 0..count {
         let tag = char::from_u32(0x4e00 + number).unwrap();
@@ -158,7 +158,7 @@ fn a_paused_upgrade_adds_no_records_and_searches_use_the_old_postings() {
     let paused = Indexing { records_max: 500, is_full: false, pauses_upgrades: true };
     assert!(!play.keyspace.has_index_work(paused));
     assert!(play.say("FT.INFO h").contains("upgrading 1"));
-    let count = |play: &Play| records(play.keyspace.engine(), &[space::SUB]).len();
+    let count = |play: &TestKeyspace| records(play.keyspace.engine(), &[space::SUB]).len();
     let before = count(&play);
     play.run("HSET 0100 n -1 t other.words");
     for is_full in [true, false] {

@@ -9,20 +9,20 @@ use quorate_engine::{DiskFactory, DiskOptions, Engine, EngineFactory as _};
 use super::*;
 use crate::search::Indexing;
 use crate::snapshot::{Restore, Sieve, Sifted};
-use crate::testing::{Play, audit, engine, records};
+use crate::testing::{TestKeyspace, audit, engine, records};
 
 /// The first entry of a merge.
 const INDEX: u64 = 1 << 30;
 
-fn run(play: &mut Play, line: &str) {
+fn run(play: &mut TestKeyspace, line: &str) {
     let reply = play.say(line);
     assert!(!reply.starts_with('('), "{line}: {reply}");
 }
 
-fn copy_of(play: &Play, engine: Box<dyn Engine>) -> Play {
+fn copy_of(play: &TestKeyspace, engine: Box<dyn Engine>) -> TestKeyspace {
     let mut restore = Restore::new(engine);
     restore.feed(&play.snapshot()).unwrap();
-    Play { keyspace: restore.finish().unwrap(), now_ms: play.now_ms, db: 0 }
+    TestKeyspace { keyspace: restore.finish().unwrap(), now_ms: play.now_ms, db: 0 }
 }
 
 /// Returns the keys of the root group, of a default namespace, and of a namespace with the prefix
@@ -37,7 +37,7 @@ fn key_sets() -> [KeySet; 3] {
 }
 
 /// Splits `parent` into three groups, each of which still stores all keys.
-fn split(parent: &Play) -> [Play; 3] {
+fn split(parent: &TestKeyspace) -> [TestKeyspace; 3] {
     key_sets().map(|keys| {
         let mut group = copy_of(parent, engine());
         let is_root = keys == KeySet::default();
@@ -48,9 +48,9 @@ fn split(parent: &Play) -> [Play; 3] {
 
 fn merge_into(
     engine: Box<dyn Engine>,
-    groups: &[Play; 3],
+    groups: &[TestKeyspace; 3],
     keys: [KeySet; 3],
-) -> Result<(Play, Omitted), EngineError> {
+) -> Result<(TestKeyspace, Omitted), EngineError> {
     let mut engine = Some(engine);
     let mut merge: Option<Merge> = None;
     for (group, keys) in groups.iter().zip(keys) {
@@ -66,7 +66,7 @@ fn merge_into(
         let mut sieve = Sieve::default();
         sieve.feed(&group.snapshot(), &mut take).unwrap();
         sieve.finish(&mut take).unwrap();
-        let system = Play { keyspace: system.unwrap(), ..Play::default() };
+        let system = TestKeyspace { keyspace: system.unwrap(), ..TestKeyspace::default() };
         match engine.take() {
             Some(engine) => merge = Some(Merge::begin(copy_of(&system, engine).keyspace, INDEX)?),
             None => merge.as_mut().unwrap().begin_shard(system.keyspace, keys)?,
@@ -77,15 +77,15 @@ fn merge_into(
     }
     let (keyspace, omitted) = merge.unwrap().finish()?;
     let now_ms = keyspace.timestamp_ms();
-    Ok((Play { keyspace, now_ms, db: 0 }, omitted))
+    Ok((TestKeyspace { keyspace, now_ms, db: 0 }, omitted))
 }
 
-fn merged(groups: &[Play; 3]) -> (Play, Omitted) {
+fn merged(groups: &[TestKeyspace; 3]) -> (TestKeyspace, Omitted) {
     merge_into(engine(), groups, key_sets()).unwrap()
 }
 
 /// Writes a key of every type under `prefix`. The values differ with the prefix.
-fn write_every_type(play: &mut Play, prefix: &str) {
+fn write_every_type(play: &mut TestKeyspace, prefix: &str) {
     let many = |form: &str| {
         let items = (0..300).map(|number| form.replace('#', &number.to_string()));
         Vec::from_iter(items).join(" ").replace('@', prefix)
@@ -112,7 +112,7 @@ fn write_every_type(play: &mut Play, prefix: &str) {
     }
 }
 
-fn read_every_type(play: &mut Play, prefix: &str) -> Vec<String> {
+fn read_every_type(play: &mut TestKeyspace, prefix: &str) -> Vec<String> {
     let reads = [
         "GET @string",
         "PEXPIRETIME @string",
@@ -130,7 +130,7 @@ fn read_every_type(play: &mut Play, prefix: &str) -> Vec<String> {
     Vec::from_iter(reads.map(|line| play.say(&line.replace('@', prefix))))
 }
 
-fn housekeep_to_the_end(play: &mut Play) {
+fn housekeep_to_the_end(play: &mut TestKeyspace) {
     while play.keyspace.housekeeping_due(play.now_ms).unwrap() {
         play.entry(|keyspace| keyspace.housekeep(1000, 1000).unwrap());
     }
@@ -138,7 +138,7 @@ fn housekeep_to_the_end(play: &mut Play) {
 
 #[test]
 fn merged_shards_equal_an_unsplit_keyspace_although_their_object_ids_collide() {
-    let mut whole = Play::in_format(5);
+    let mut whole = TestKeyspace::in_format(5);
     for line in ["CACHE.ADD 0 b:", "VKV.PUT k v", "SET b:flushed 1", "SET a:gone 1"] {
         run(&mut whole, line);
     }
@@ -179,7 +179,7 @@ fn merged_shards_equal_an_unsplit_keyspace_although_their_object_ids_collide() {
         for line in ["VKV.RANGE k", "CACHE.LIST"] {
             assert_eq!(merged.say(line), whole.say(line), "{line}");
         }
-        let revision = |play: &Play| {
+        let revision = |play: &TestKeyspace| {
             let store = &play.keyspace.store;
             store.record(&store.place(0, b"b:new:list")).unwrap().unwrap().revision()
         };
@@ -202,7 +202,7 @@ fn merged_shards_equal_an_unsplit_keyspace_although_their_object_ids_collide() {
 
 #[test]
 fn indexes_keep_their_postings_and_a_duplicate_name_is_reported() {
-    let mut whole = Play::in_format(5);
+    let mut whole = TestKeyspace::in_format(5);
     run(&mut whole, "FT.CREATE b PREFIX 1 b: SCHEMA g TAG");
     let mut groups = split(&whole);
     let [_, first, second] = &mut groups;
@@ -232,7 +232,7 @@ fn indexes_keep_their_postings_and_a_duplicate_name_is_reported() {
 #[test]
 fn scripts_requests_the_format_and_the_time_of_every_shard_are_kept() {
     let sha = |shard: u64| shard.to_string().repeat(scripts::SHA_DIGITS);
-    let mut whole = Play::in_format(5);
+    let mut whole = TestKeyspace::in_format(5);
     whole.entry(|keyspace| keyspace.once_after(b"client", 0, 7, &Reply::Int(0)).unwrap());
     let mut groups = split(&whole);
     for (group, number) in groups.iter_mut().zip(0_u64..).skip(1) {
@@ -260,7 +260,7 @@ fn scripts_requests_the_format_and_the_time_of_every_shard_are_kept() {
 
 #[test]
 fn a_merge_that_would_lose_or_repeat_a_key_fails() {
-    let mut whole = Play::in_format(5);
+    let mut whole = TestKeyspace::in_format(5);
     run(&mut whole, "MSET a:1 1 b:1 1");
     let groups = split(&whole);
     for wrong in [KeySet::default(), KeySet::all()] {

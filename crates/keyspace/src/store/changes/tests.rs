@@ -2,9 +2,9 @@
 //! thread applies an entry, and when a snapshot replaces the state.
 
 use super::{Change, ITEMS_MAX, KeyChange};
-use crate::testing::Play;
+use crate::testing::TestKeyspace;
 
-fn taken(play: &mut Play) -> String {
+fn taken(play: &mut TestKeyspace) -> String {
     let show = |change: Change| match change {
         Change::Key { key: (db, key), kind, .. } => format!("{kind:?} {db} {}", key.escape_ascii()),
         Change::Flush { db, .. } => format!("Flush {db}"),
@@ -14,14 +14,14 @@ fn taken(play: &mut Play) -> String {
     play.keyspace.take_changes().into_iter().map(show).collect::<Vec<_>>().join(", ")
 }
 
-fn run(play: &mut Play, lines: &[&str]) -> String {
+fn run(play: &mut TestKeyspace, lines: &[&str]) -> String {
     lines.iter().for_each(|line| drop(play.run(line)));
     taken(play)
 }
 
 #[test]
 fn only_changes_with_a_listener_are_recorded() {
-    let mut play = Play::default();
+    let mut play = TestKeyspace::default();
     assert_eq!(run(&mut play, &["SET k v", "FLUSHDB"]), "");
     play.keyspace.listen(0, b"k");
     play.keyspace.listen(0, b"k");
@@ -36,7 +36,7 @@ fn only_changes_with_a_listener_are_recorded() {
 
 #[test]
 fn a_change_has_the_revision_of_its_command() {
-    let mut play = Play::default();
+    let mut play = TestKeyspace::default();
     play.keyspace.listen_to_all(true);
     play.run("SET k v");
     let revision = play.keyspace.record_in_memory(0, b"k").unwrap().revision();
@@ -46,7 +46,7 @@ fn a_change_has_the_revision_of_its_command() {
 
 #[test]
 fn changes_that_do_not_fit_become_a_gap_at_the_end() {
-    let mut play = Play::default();
+    let mut play = TestKeyspace::default();
     play.run("KEY.EVENTS E$");
     play.keyspace.listen_to_all(true);
     for _ in 0..ITEMS_MAX - 1 {
@@ -60,7 +60,7 @@ fn changes_that_do_not_fit_become_a_gap_at_the_end() {
 #[test]
 fn an_entry_on_a_worker_thread_leaves_a_gap_only_if_the_first_listener_came_meanwhile() {
     for (listens_before, expected) in [(true, "Written 0 k"), (false, "Gap { events: 0 }")] {
-        let mut play = Play::default();
+        let mut play = TestKeyspace::default();
         if listens_before {
             play.keyspace.listen(0, b"other");
         }
@@ -77,7 +77,7 @@ fn an_entry_on_a_worker_thread_leaves_a_gap_only_if_the_first_listener_came_mean
 
 #[test]
 fn listeners_are_notified_of_a_snapshot_after_the_earlier_changes() {
-    let (mut old, mut new) = (Play::default(), Play::default());
+    let (mut old, mut new) = (TestKeyspace::default(), TestKeyspace::default());
     old.keyspace.listen_to_all(true);
     old.run("SET k v");
     new.keyspace.take_listeners(&mut old.keyspace);

@@ -5,14 +5,14 @@ use quorate_api::{OwnedArgs, Reply, command};
 use quorate_engine::EngineError;
 
 use super::*;
-use crate::testing::{Play, audit, records};
+use crate::testing::{TestKeyspace, audit, records};
 use crate::{Keyspace, Moment};
 
 const ELEMENTS: usize = 6000;
 
 /// Creates a list, a set and a long string, with keyspace events enabled.
-fn large() -> Play {
-    let mut play = Play::in_format(3);
+fn large() -> TestKeyspace {
+    let mut play = TestKeyspace::in_format(3);
     let all = Vec::from_iter((0..ELEMENTS).map(|n| n.to_string())).join(" ");
     for line in ["RPUSH l #", "SADD s #", "SETRANGE long 999999 x", "SET k v", "KEY.EVENTS KEA"] {
         play.run(&line.replace('#', &all));
@@ -56,7 +56,7 @@ fn an_entry_that_is_rolled_back_and_applied_again_has_the_effect_of_one_that_was
     limited.keyspace.roll_back();
     assert!(records(limited.keyspace.engine(), &[]) == before);
     audit(&limited.keyspace);
-    let [one, other] = [&mut plain, &mut limited].map(|Play { keyspace, .. }| {
+    let [one, other] = [&mut plain, &mut limited].map(|TestKeyspace { keyspace, .. }| {
         let replies = apply(keyspace, &lines).unwrap();
         keyspace.finish().unwrap();
         (replies, keyspace.digest(), keyspace.take_changes(), keyspace.flushed_keys())

@@ -4,11 +4,11 @@
 use bytes::Bytes;
 
 use super::*;
-use crate::testing::{Play, hex, records};
+use crate::testing::{TestKeyspace, hex, records};
 
 #[test]
 fn the_records_of_a_request_have_their_documented_bytes() {
-    let mut play = Play::default();
+    let mut play = TestKeyspace::default();
     play.entry(|keyspace| keyspace.once_after(b"me", 5, 0x0102, &Reply::Int(7)).unwrap());
     let stored = |prefix: &[u8]| {
         let found = records(play.keyspace.engine(), prefix);
@@ -27,11 +27,11 @@ fn the_records_of_a_request_have_their_documented_bytes() {
 
 #[test]
 fn beyond_its_bounds_the_table_forgets_the_oldest_first() {
-    let mut play = Play::default();
+    let mut play = TestKeyspace::default();
     for sequence in 0..10 {
         play.entry(|keyspace| keyspace.once_after(b"me", sequence, 1, &Reply::Ok).unwrap());
     }
-    let known = |play: &Play| {
+    let known = |play: &TestKeyspace| {
         let stored = |sequence| play.keyspace.once_before(b"me", sequence, 1).unwrap().is_some();
         (0..10).filter(|sequence| stored(*sequence)).collect::<Vec<u64>>()
     };
@@ -53,7 +53,7 @@ fn a_reply_too_large_to_keep_is_lost_but_the_request_is_not_repeated() {
     let value = Bytes::from(vec![b'x'; VALUE_BYTES_MAX]);
     let one = Reply::Bulk(value.clone());
     let two = Reply::Array(vec![Reply::Bulk(value.clone()), Reply::Bulk(value)]);
-    let mut play = Play::default();
+    let mut play = TestKeyspace::default();
     play.entry(|keyspace| {
         keyspace.once_after(b"me", 1, 1, &one).unwrap();
         keyspace.once_after(b"me", 2, 1, &two).unwrap();
@@ -65,7 +65,7 @@ fn a_reply_too_large_to_keep_is_lost_but_the_request_is_not_repeated() {
 
 #[test]
 fn a_name_beyond_its_limit_is_refused_before_anything_is_done() {
-    let play = Play::default();
+    let play = TestKeyspace::default();
     assert_eq!(play.keyspace.once_before(&[b'x'; 255], 1, 1).unwrap(), None);
     let refused = play.keyspace.once_before(&[b'x'; 256], 1, 1).unwrap().expect("an error");
     assert!(refused.is_error());
@@ -74,7 +74,7 @@ fn a_name_beyond_its_limit_is_refused_before_anything_is_done() {
 #[test]
 #[should_panic(expected = "is not executed again")]
 fn storing_a_request_twice_panics() {
-    let mut play = Play::default();
+    let mut play = TestKeyspace::default();
     for _ in 0..2 {
         play.entry(|keyspace| keyspace.once_after(b"me", 1, 1, &Reply::Ok).unwrap());
     }
@@ -82,7 +82,7 @@ fn storing_a_request_twice_panics() {
 
 #[test]
 fn one_reply_takes_no_more_than_its_part_of_the_memory_limit() {
-    let mut play = Play::in_format(3);
+    let mut play = TestKeyspace::in_format(3);
     play.apply(&[b"MEMORY.LIMIT".to_vec(), b"640000".to_vec()]);
     let [short, long] = [9_000, 11_000].map(|bytes| Reply::Bulk(vec![b'x'; bytes].into()));
     play.entry(|keyspace| {

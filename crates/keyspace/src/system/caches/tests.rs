@@ -1,9 +1,9 @@
 //! Tests changes of the cache list, and how the list limits eviction.
 
 use super::*;
-use crate::testing::{Play, audit, hex, records};
+use crate::testing::{TestKeyspace, audit, hex, records};
 
-fn count(play: &mut Play) {
+fn count(play: &mut TestKeyspace) {
     while play.keyspace.has_split_work() {
         play.entry(|keyspace| keyspace.housekeep(0, 500).unwrap());
     }
@@ -11,7 +11,7 @@ fn count(play: &mut Play) {
 
 #[test]
 fn changes_accumulate_and_only_a_forced_removal_empties_the_list() {
-    let mut play = Play::in_format(5);
+    let mut play = TestKeyspace::in_format(5);
     play.run("CACHE.ADD 3 \"\"");
     play.run("CACHE.ADD 0 c: 0 c:");
     play.say("SET c:1 v");
@@ -31,7 +31,7 @@ fn changes_accumulate_and_only_a_forced_removal_empties_the_list() {
 
 #[test]
 fn evict_spares_a_key_that_has_left_the_cache_list() {
-    let mut play = Play::in_format(5);
+    let mut play = TestKeyspace::in_format(5);
     play.say("EVICTION.SET maxmemory-policy allkeys-lru");
     play.say("MSET a:1 v b:1 v job v");
     play.run("CACHE.ADD 0 a: 0 b:");
@@ -45,7 +45,7 @@ fn evict_spares_a_key_that_has_left_the_cache_list() {
 
 #[test]
 fn every_policy_finds_a_few_cache_keys_among_many_others() {
-    let mut play = Play::in_format(5);
+    let mut play = TestKeyspace::in_format(5);
     // The locks expire first, so `volatile-ttl` must give up its scan of the expiry index.
     for number in 0..5000 {
         play.run(&format!("SET lock:{number} v EX 10"));
@@ -67,7 +67,7 @@ fn every_policy_finds_a_few_cache_keys_among_many_others() {
 
 #[test]
 fn other_keys_do_not_look_evictable_while_the_cache_keys_are_counted() {
-    let mut play = Play::in_format(5);
+    let mut play = TestKeyspace::in_format(5);
     play.say("EVICTION.SET maxmemory-policy allkeys-random");
     play.say("MSET c:1 v job:1 v job:2 v job:3 v");
     play.run("CACHE.ADD 0 c:");
@@ -79,7 +79,7 @@ fn other_keys_do_not_look_evictable_while_the_cache_keys_are_counted() {
 
 #[test]
 fn a_cache_key_without_a_ttl_is_kept_only_under_a_volatile_policy() {
-    let mut play = Play::in_format(5);
+    let mut play = TestKeyspace::in_format(5);
     play.run("CACHE.ADD 0 c:");
     for key in ["job", "c:lasting", "c:expiring"] {
         play.run(&format!("SETRANGE {key} 1000 v"));

@@ -10,16 +10,16 @@ use crate::keyspace::Read;
 use crate::store::eviction::Eviction;
 use crate::store::usage::Usage;
 use crate::system::watch::WatchRef;
-use crate::testing::{Play, audit, play_on, show, words};
+use crate::testing::{TestKeyspace, audit, play_on, show, words};
 
-fn under(policy: &str) -> Play {
-    let mut play = Play::in_format(3);
+fn under(policy: &str) -> TestKeyspace {
+    let mut play = TestKeyspace::in_format(3);
     assert_eq!(play.say(&format!("EVICTION.SET maxmemory-policy {policy}")), "OK");
     play
 }
 
-/// As [`Play::say`], but a read is not applied as well: that would count as another access.
-fn say(play: &mut Play, line: &str) -> String {
+/// As [`TestKeyspace::say`], but a read is not applied as well: that would count as another access.
+fn say(play: &mut TestKeyspace, line: &str) -> String {
     let args = OwnedArgs::new(words(line));
     let spec = command::lookup(args.as_args().at(0)).filter(|spec| spec.is_read());
     let Some(spec) = spec else { return play.say(line) };
@@ -33,14 +33,14 @@ fn say(play: &mut Play, line: &str) -> String {
     }
 }
 
-fn say_all(mut play: Play, lines: &[(&str, &str)]) {
+fn say_all(mut play: TestKeyspace, lines: &[(&str, &str)]) {
     for (line, expected) in lines {
         assert_eq!(say(&mut play, line), *expected, "{line}");
     }
 }
 
 /// Maintains the usage table as a replica does while `time` passes.
-fn tend(play: &mut Play, time: Duration) {
+fn tend(play: &mut TestKeyspace, time: Duration) {
     let Some(usage) = play.keyspace.usage().cloned() else { return };
     usage.advance(time);
     let keys = play.keyspace.databases().iter().map(|row| row.keys).sum();
@@ -60,7 +60,7 @@ fn the_usage_table_shrinks_with_the_keys_and_keeps_their_accesses() {
 }
 
 /// Runs `line` `count` times, replacing `#` with successive numbers.
-fn each(play: &mut Play, line: &str, count: u32) {
+fn each(play: &mut TestKeyspace, line: &str, count: u32) {
     for n in 0..count {
         play.say(&line.replace('#', &n.to_string()));
         tend(play, Duration::from_millis(1));
@@ -69,7 +69,7 @@ fn each(play: &mut Play, line: &str, count: u32) {
 }
 
 /// Evicts at least `count` keys, in small rounds.
-fn evict(play: &mut Play, count: u64) {
+fn evict(play: &mut TestKeyspace, count: u64) {
     for seed in 0..count {
         if play.keyspace.counters().evicted >= count {
             break;
@@ -87,7 +87,7 @@ fn evict(play: &mut Play, count: u64) {
     audit(&play.keyspace);
 }
 
-fn left(play: &mut Play, pattern: &str) -> usize {
+fn left(play: &mut TestKeyspace, pattern: &str) -> usize {
     let Reply::Array(keys) = play.run(&format!("KEYS {pattern}")) else { panic!("no list") };
     keys.len()
 }

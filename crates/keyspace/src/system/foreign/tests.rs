@@ -15,7 +15,7 @@ use super::*;
 use crate::keyspace::Keyspace;
 use crate::layout::slot::{SLOTS, slot};
 use crate::snapshot::{Census, Restore};
-use crate::testing::{Dice, Play, audit, engine, hex, records, show, words};
+use crate::testing::{Dice, TestKeyspace, audit, engine, hex, records, show, words};
 
 fn range(first: u16, last: u16) -> Slots {
     Slots::all().filter(|slot| (first..=last).contains(&slot))
@@ -36,23 +36,23 @@ fn split_off(parent: &KeySet, number: u16, prefixes: &[(u8, &str)]) -> [KeySet; 
     ]
 }
 
-fn keep(play: &mut Play, slots: &Slots, databases: bool, versioned: bool) {
+fn keep(play: &mut TestKeyspace, slots: &Slots, databases: bool, versioned: bool) {
     play.entry(|keyspace| keyspace.keep_only(&of_slots(slots, databases), versioned).unwrap());
 }
 
-fn housekeep_to_the_end(play: &mut Play) {
+fn housekeep_to_the_end(play: &mut TestKeyspace) {
     while play.keyspace.housekeeping_due(play.now_ms).unwrap() {
         play.entry(|keyspace| keyspace.housekeep(64, 64).unwrap());
     }
 }
 
-fn remove_all_foreign(play: &mut Play) {
+fn remove_all_foreign(play: &mut TestKeyspace) {
     play.entry(|keyspace| keyspace.remove_foreign().unwrap());
     housekeep_to_the_end(play);
     assert!(!play.keyspace.has_foreign());
 }
 
-fn fill(play: &mut Play, prefix: &str, keys: usize, value: &str) {
+fn fill(play: &mut TestKeyspace, prefix: &str, keys: usize, value: &str) {
     let pairs = Vec::from_iter((0..keys).map(|n| format!("{prefix}{n} {value}")));
     play.say(&format!("MSET {}", pairs.join(" ")));
 }
@@ -68,7 +68,7 @@ fn names(reply: &Reply) -> Vec<String> {
 
 /// Two keyspaces, one on each engine, and what they should hold.
 struct Model {
-    plays: [Play; 2],
+    plays: [TestKeyspace; 2],
     dice: Dice,
     /// Own and foreign keys, with their deadlines.
     keys: BTreeMap<(u8, String), Option<u64>>,
@@ -278,7 +278,7 @@ fn compare_with_model(seed: u64) {
     let mut disk = DiskFactory::new(options).fresh(dir.path()).unwrap();
     disk.seal(b"").unwrap();
     let keyspace = Keyspace::open(Box::new(Attended::inline(disk))).unwrap();
-    let plays = [Play::default(), Play { keyspace, ..Play::default() }];
+    let plays = [TestKeyspace::default(), TestKeyspace { keyspace, ..TestKeyspace::default() }];
     let (dice, keys, caches) = (Dice(seed), BTreeMap::new(), BTreeSet::new());
     let has_prefixes = !seed.is_multiple_of(3);
     let mut model = Model { plays, dice, keys, own: KeySet::all(), caches, has_prefixes };
@@ -307,7 +307,7 @@ fn random_splits_match_a_model_and_leave_no_foreign_record() {
 
 #[test]
 fn counted_slots_are_kept_without_reading_their_keys_and_removed_in_small_steps() {
-    let mut play = Play::in_format(4);
+    let mut play = TestKeyspace::in_format(4);
     fill(&mut play, "k", 3000, "v");
     let parts = [range(0, 3999), range(4000, 7999)];
     let sets = [of_slots(&parts[0], true), of_slots(&parts[1], false)];
@@ -332,7 +332,7 @@ fn counted_slots_are_kept_without_reading_their_keys_and_removed_in_small_steps(
 
 #[test]
 fn a_split_by_prefixes_and_its_adoption_read_only_the_keys_that_they_remove() {
-    let mut play = Play::in_format(5);
+    let mut play = TestKeyspace::in_format(5);
     fill(&mut play, "a", 1000, "v");
     fill(&mut play, "m", 10, "v");
     play.say("SELECT 3");
@@ -355,7 +355,7 @@ fn a_split_by_prefixes_and_its_adoption_read_only_the_keys_that_they_remove() {
 
 #[test]
 fn reads_do_bounded_work_among_many_keys_of_another_namespace() {
-    let mut play = Play::in_format(5);
+    let mut play = TestKeyspace::in_format(5);
     play.say("SELECT 3");
     fill(&mut play, "hidden", 5000, "v");
     play.say("SET own v");
@@ -384,7 +384,7 @@ fn reads_do_bounded_work_among_many_keys_of_another_namespace() {
 
 #[test]
 fn foreign_keys_are_not_evicted_exported_or_swapped() {
-    let mut play = Play::in_format(4);
+    let mut play = TestKeyspace::in_format(4);
     play.say("MSET own-key 1 foreign-key 2");
     play.say("EVICTION.SET maxmemory-policy allkeys-lru");
     keep(&mut play, &range(slot(b"own-key"), slot(b"own-key")), true, true);
@@ -404,7 +404,7 @@ fn foreign_keys_are_not_evicted_exported_or_swapped() {
 #[test]
 fn the_root_keeps_the_versioned_keys_and_its_child_all_others() {
     let [mut root, mut child] = [(); 2].map(|()| {
-        let mut play = Play::in_format(4);
+        let mut play = TestKeyspace::in_format(4);
         for line in ["VKV.LEASE GRANT 60 ID 7", "VKV.PUT v 1 LEASE 7", "VKV.PUT v 2", "SET a 1"] {
             assert!(!matches!(play.run(line), Reply::Error(_)), "{line}");
         }
@@ -422,7 +422,7 @@ fn the_root_keeps_the_versioned_keys_and_its_child_all_others() {
     assert_eq!(child.say("VKV.RANGE v"), "(Err) the versioned keys are in the root");
     assert!(child.keyspace.raised_alarms().is_empty() && child.keyspace.backups().0 == 0);
     assert!(root.keyspace.raised_alarms() == [0] && root.keyspace.backups().0 == 1);
-    let spaces = |play: &mut Play| {
+    let spaces = |play: &mut TestKeyspace| {
         remove_all_foreign(play);
         audit(&play.keyspace);
         BTreeSet::from_iter(records(play.keyspace.engine(), &[]).keys().map(|key| key[0]))
@@ -434,7 +434,7 @@ fn the_root_keeps_the_versioned_keys_and_its_child_all_others() {
 
 #[test]
 fn the_record_has_its_documented_bytes() {
-    let mut play = Play::in_format(4);
+    let mut play = TestKeyspace::in_format(4);
     play.say("MSET a 1 b 2");
     play.entry(|keyspace| keyspace.count_keys(&[of_slots(&range(0, 0x1fff), true)]));
     keep(&mut play, &range(0, 0x1fff), false, true);
@@ -446,8 +446,8 @@ fn the_record_has_its_documented_bytes() {
 
 #[test]
 fn the_upper_half_has_about_half_of_the_bytes() {
-    let mut play = Play::in_format(4);
-    let upper = |play: &Play, slots: &Slots| {
+    let mut play = TestKeyspace::in_format(4);
+    let upper = |play: &TestKeyspace, slots: &Slots| {
         play.keyspace
             .freeze()
             .upper_half(NamespaceId::DEFAULT, slots)

@@ -4,7 +4,7 @@
 use quorate_api::functions::Definition;
 
 use super::*;
-use crate::testing::{Play, audit, hex, records, show};
+use crate::testing::{TestKeyspace, audit, hex, records, show};
 
 fn library(name: &str, functions: &[&str]) -> Library {
     let define = |name: &&str| Definition {
@@ -20,22 +20,22 @@ fn library(name: &str, functions: &[&str]) -> Library {
     }
 }
 
-fn store(play: &mut Play, policy: Policy, libraries: &[Library]) -> Reply {
+fn store(play: &mut TestKeyspace, policy: Policy, libraries: &[Library]) -> Reply {
     let words: Vec<_> = put_command(policy, libraries).iter().map(|word| word.to_vec()).collect();
     play.apply(&words)
 }
 
-fn owner(play: &Play, function: &str) -> Option<Bytes> {
+fn owner(play: &TestKeyspace, function: &str) -> Option<Bytes> {
     play.keyspace.code().function(function.as_bytes()).unwrap().map(|found| found.library)
 }
 
-fn stored(play: &Play) -> Vec<(Vec<u8>, Bytes)> {
+fn stored(play: &TestKeyspace) -> Vec<(Vec<u8>, Bytes)> {
     records(play.keyspace.engine(), system_space::functions_key().as_slice()).into_iter().collect()
 }
 
 #[test]
 fn a_function_is_found_in_any_case_until_its_library_is_deleted() {
-    let (mut play, lib) = (Play::in_format(3), library("lib", &["Add", "get"]));
+    let (mut play, lib) = (TestKeyspace::in_format(3), library("lib", &["Add", "get"]));
     assert_eq!(store(&mut play, Policy::Append, std::slice::from_ref(&lib)), Reply::Ok);
     assert_eq!(play.say("FLUSHALL"), "OK");
     let code = play.keyspace.code();
@@ -53,7 +53,7 @@ fn a_function_is_found_in_any_case_until_its_library_is_deleted() {
 
 #[test]
 fn libraries_that_collide_or_are_too_large_change_nothing() {
-    let mut play = Play::in_format(3);
+    let mut play = TestKeyspace::in_format(3);
     store(&mut play, Policy::Append, &[library("a", &["f"]), library("b", &["g"])]);
     let before = stored(&play);
     let large =
@@ -77,7 +77,7 @@ fn libraries_that_collide_or_are_too_large_change_nothing() {
 
 #[test]
 fn functions_may_move_between_libraries_that_are_replaced_together() {
-    let mut play = Play::in_format(3);
+    let mut play = TestKeyspace::in_format(3);
     store(&mut play, Policy::Append, &[library("a", &["f", "old"]), library("b", &["g"])]);
     let swapped = [library("a", &["g"]), library("b", &["f"])];
     assert_eq!(store(&mut play, Policy::Replace, &swapped), Reply::Ok);
@@ -89,7 +89,7 @@ fn functions_may_move_between_libraries_that_are_replaced_together() {
 
 #[test]
 fn a_malformed_command_is_an_error() {
-    let (mut play, sha) = (Play::in_format(3), "0".repeat(SHA_DIGITS));
+    let (mut play, sha) = (TestKeyspace::in_format(3), "0".repeat(SHA_DIGITS));
     for rest in ["KEEP", "APPEND a", "APPEND a 0 code listing", &format!("APPEND a {sha} code x")] {
         assert_eq!(play.run(&format!("FUNCTION.PUT {rest}")), Reply::syntax(), "{rest}");
     }
@@ -98,7 +98,7 @@ fn a_malformed_command_is_an_error() {
 
 #[test]
 fn the_records_have_their_documented_bytes() {
-    let (mut play, mut lib) = (Play::in_format(3), library("l", &["F"]));
+    let (mut play, mut lib) = (TestKeyspace::in_format(3), library("l", &["F"]));
     lib.functions
         .iter_mut()
         .for_each(|it| (it.description, it.flags) = (Some("d".into()), "x,y".into()));

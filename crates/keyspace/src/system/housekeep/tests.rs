@@ -7,9 +7,9 @@ use quorate_engine::{EngineError, Found, Reader, View};
 use super::*;
 use crate::layout::housekeeping::Housekeeping;
 
-use crate::testing::{Play, audit, hex, play, records};
+use crate::testing::{TestKeyspace, audit, hex, play, records};
 
-fn housekeep(play: &mut Play, expire_max: usize, clear_max: usize) -> Housekept {
+fn housekeep(play: &mut TestKeyspace, expire_max: usize, clear_max: usize) -> Housekept {
     let kept = play.entry(|keyspace| keyspace.housekeep(expire_max, clear_max).unwrap());
     audit(&play.keyspace);
     kept
@@ -40,7 +40,7 @@ impl View for Rotten {
 
 #[test]
 fn damage_found_by_a_dry_run_is_reported_when_its_records_are_pinned() {
-    let mut play = Play::default();
+    let mut play = TestKeyspace::default();
     let fetched = play.keyspace.dry_run_on(Box::new(Rotten), None).housekeep(
         1,
         10,
@@ -53,7 +53,7 @@ fn damage_found_by_a_dry_run_is_reported_when_its_records_are_pinned() {
 
 #[test]
 fn expired_keys_are_removed_by_time_within_the_budget() {
-    let mut play = Play::default();
+    let mut play = TestKeyspace::default();
     for number in 0..10 {
         play.run(&format!("SET k{number} v PX {}", 10 * (number + 1)));
     }
@@ -74,7 +74,7 @@ fn expired_keys_are_removed_by_time_within_the_budget() {
 
 #[test]
 fn a_flushed_database_is_cleared_in_steps() {
-    let mut play = Play::default();
+    let mut play = TestKeyspace::default();
     for number in 0..10 {
         play.run(&format!("SET k{number} v{}", if number < 5 { " EX 100" } else { "" }));
     }
@@ -95,7 +95,7 @@ fn a_flushed_database_is_cleared_in_steps() {
 
 #[test]
 fn expired_keys_of_a_flushed_database_leave_the_index_first() {
-    let mut play = Play::default();
+    let mut play = TestKeyspace::default();
     play.run("SET a v PX 10");
     play.run("SET b v PX 10");
     play.run("FLUSHDB");
@@ -110,15 +110,15 @@ fn expired_keys_of_a_flushed_database_leave_the_index_first() {
 #[test]
 fn housekeeping_without_work_changes_nothing() {
     play(&[("SET k v", "OK"), ("DBSIZE", "1")]);
-    let mut play = Play::default();
+    let mut play = TestKeyspace::default();
     play.run("SET k v");
     assert_eq!(housekeep(&mut play, 5, 5), Housekept::default());
 }
 
 #[test]
 fn old_tombstones_are_swept_in_steps_once_two_windows_have_passed() {
-    let mut play = Play::default();
-    let tombstones = |play: &Play| records(play.keyspace.engine(), &[1, 0x10]).len();
+    let mut play = TestKeyspace::default();
+    let tombstones = |play: &TestKeyspace| records(play.keyspace.engine(), &[1, 0x10]).len();
     housekeep(&mut play, 0, 0);
     for number in 0..3_000 {
         play.run(&format!("SET k{number} v"));
@@ -158,7 +158,7 @@ fn the_record_has_its_documented_bytes() {
 
 #[test]
 fn an_expiry_index_entry_without_a_key_is_reported_as_damage() {
-    let mut play = Play::default();
+    let mut play = TestKeyspace::default();
     let damage = play.entry(|keyspace| {
         let index = space::expiry(5, 0, b"ghost");
         let store = keyspace.store_for_test();

@@ -2,25 +2,25 @@
 //! first.
 
 use super::*;
-use crate::testing::{Play, audit, records};
+use crate::testing::{TestKeyspace, audit, records};
 
 fn sha(n: usize) -> String {
     format!("{n:040x}")
 }
 
-fn keep(play: &mut Play, n: usize, body: &str, origin: Origin) {
+fn keep(play: &mut TestKeyspace, n: usize, body: &str, origin: Origin) {
     let words = ["SCRIPT.KEEP", &sha(n), body, std::str::from_utf8(origin.word()).unwrap()];
     let words: Vec<_> = words.iter().map(|word| word.as_bytes().to_vec()).collect();
     assert_eq!(play.apply(&words), Reply::bulk(sha(n).as_bytes()));
 }
 
-fn there(play: &Play, n: usize) -> Option<Bytes> {
+fn there(play: &TestKeyspace, n: usize) -> Option<Bytes> {
     play.keyspace.code().script(sha(n).as_bytes()).unwrap()
 }
 
 #[test]
 fn a_script_is_found_by_its_sha1_in_either_case_until_all_are_flushed() {
-    let mut play = Play::default();
+    let mut play = TestKeyspace::default();
     keep(&mut play, 0xab, "return 1", Origin::Eval);
     assert_eq!(there(&play, 0xab).unwrap(), "return 1");
     let upper = sha(0xab).to_uppercase();
@@ -40,7 +40,7 @@ fn a_script_is_found_by_its_sha1_in_either_case_until_all_are_flushed() {
 
 #[test]
 fn the_oldest_eval_script_is_evicted_first_and_a_loaded_script_stays() {
-    let mut play = Play::default();
+    let mut play = TestKeyspace::default();
     keep(&mut play, 0, "loaded", Origin::Load);
     keep(&mut play, 1, "promised later", Origin::Eval);
     keep(&mut play, 1, "promised later", Origin::Load);

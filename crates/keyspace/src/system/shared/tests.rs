@@ -5,27 +5,27 @@ use quorate_api::functions::{Definition, Library, Policy};
 
 use super::*;
 use crate::system::functions::put_command;
-use crate::testing::{Play, audit, records};
+use crate::testing::{TestKeyspace, audit, records};
 
-fn bulk(play: &mut Play, words: &[&[u8]]) -> Vec<u8> {
+fn bulk(play: &mut TestKeyspace, words: &[&[u8]]) -> Vec<u8> {
     let reply = play.apply(&Vec::from_iter(words.iter().map(|word| word.to_vec())));
     let Reply::Bulk(bytes) = reply else { panic!("{reply:?}") };
     bytes.into()
 }
 
-fn difference(root: &mut Play, shard: &mut Play) -> Vec<u8> {
+fn difference(root: &mut TestKeyspace, shard: &mut TestKeyspace) -> Vec<u8> {
     bulk(root, &[b"SHARED.DIFF", &bulk(shard, &[b"SHARED.LIST"])])
 }
 
 /// Applies `difference`, and returns up to which revision the shard has every change.
-fn apply(shard: &mut Play, difference: Vec<u8>) -> u64 {
+fn apply(shard: &mut TestKeyspace, difference: Vec<u8>) -> u64 {
     let reply = shard.apply(&[b"SHARED.COPY".to_vec(), difference]);
     assert_eq!(reply, Reply::Int(shard.keyspace.copied_revision().cast_signed()));
     shard.keyspace.copied_revision()
 }
 
 /// Copies until the shard has everything. Returns how many rounds that took.
-fn catch_up(root: &mut Play, shard: &mut Play) -> usize {
+fn catch_up(root: &mut TestKeyspace, shard: &mut TestKeyspace) -> usize {
     let mut rounds = 0;
     while shard.keyspace.copied_revision() < root.keyspace.shared_revision() {
         let difference = difference(root, shard);
@@ -49,7 +49,7 @@ fn catch_up(root: &mut Play, shard: &mut Play) -> usize {
     rounds
 }
 
-fn put_user(root: &mut Play, name: &str, rules: &str) {
+fn put_user(root: &mut TestKeyspace, name: &str, rules: &str) {
     let changed = root.keyspace.users().record(name.as_bytes()).map_or(0, |known| known.changed);
     let words = ["ACL.PUT", name, &changed.to_string(), "0", rules];
     assert_eq!(root.apply(&words.map(|word| word.as_bytes().to_vec())), Reply::Ok);
@@ -57,7 +57,7 @@ fn put_user(root: &mut Play, name: &str, rules: &str) {
 
 #[test]
 fn a_shard_copies_the_cache_list_and_its_removal() {
-    let (mut root, mut shard) = (Play::in_format(5), Play::in_format(5));
+    let (mut root, mut shard) = (TestKeyspace::in_format(5), TestKeyspace::in_format(5));
     shard.say("MSET cache:1 v job v");
     for (change, cached) in [("CACHE.ADD 0 cache:", 1), ("CACHE.REMOVE FORCE 0 cache:", 2)] {
         root.run(change);
@@ -69,7 +69,7 @@ fn a_shard_copies_the_cache_list_and_its_removal() {
 
 #[test]
 fn a_shard_in_format_4_copies_neither_the_cache_list_nor_the_policy_that_relies_on_the_list() {
-    let (mut root, mut shard) = (Play::in_format(5), Play::in_format(4));
+    let (mut root, mut shard) = (TestKeyspace::in_format(5), TestKeyspace::in_format(4));
     root.run("CACHE.ADD 0 cache:");
     root.run("EVICTION.SET maxmemory-policy allkeys-lru");
     let difference = difference(&mut root, &mut shard);
@@ -79,7 +79,7 @@ fn a_shard_in_format_4_copies_neither_the_cache_list_nor_the_policy_that_relies_
 
 #[test]
 fn each_change_of_the_root_reaches_the_shard_with_its_acl_versions() {
-    let (mut root, mut shard) = (Play::in_format(4), Play::in_format(4));
+    let (mut root, mut shard) = (TestKeyspace::in_format(4), TestKeyspace::in_format(4));
     put_user(&mut root, "root", "on role:root");
     put_user(&mut root, "ann", "on +get");
     let functions = vec![Definition { name: "f".into(), description: None, flags: "".into() }];
@@ -105,7 +105,7 @@ fn each_change_of_the_root_reaches_the_shard_with_its_acl_versions() {
 
 #[test]
 fn many_users_are_copied_in_several_entries() {
-    let (mut root, mut shard) = (Play::in_format(4), Play::in_format(4));
+    let (mut root, mut shard) = (TestKeyspace::in_format(4), TestKeyspace::in_format(4));
     let rules = format!("on ~{}", "k".repeat(15_000));
     (0..150).for_each(|number| put_user(&mut root, &format!("user{number}"), &rules));
     assert_eq!(catch_up(&mut root, &mut shard), 3);
@@ -113,7 +113,7 @@ fn many_users_are_copied_in_several_entries() {
 
 #[test]
 fn a_difference_that_is_late_or_from_an_older_root_changes_nothing() {
-    let [mut root, mut behind, mut shard] = [4; 3].map(Play::in_format);
+    let [mut root, mut behind, mut shard] = [4; 3].map(TestKeyspace::in_format);
     for root in [&mut root, &mut behind] {
         put_user(root, "ann", "on +@all");
     }

@@ -7,11 +7,11 @@ use quorate_api::OwnedArgs;
 
 use super::*;
 use crate::plan::staging::{Plan, Planned};
-use crate::testing::{Play, audit, records, words};
+use crate::testing::{TestKeyspace, audit, records, words};
 
 /// A collection of each type with `count` elements.
-fn filled(count: usize) -> Play {
-    let mut play = Play::default();
+fn filled(count: usize) -> TestKeyspace {
+    let mut play = TestKeyspace::default();
     let all = |word: fn(usize) -> String| (1..=count).map(word).collect::<Vec<_>>().join(" ");
     play.run(&format!("ZADD z {}", all(|n| format!("{} m{n}", n % 97))));
     play.run(&format!("SADD s {}", all(|n| format!("m{}", 2 * n))));
@@ -24,7 +24,7 @@ fn filled(count: usize) -> Play {
     play
 }
 
-fn plan_for(play: &mut Play, line: &str) -> Option<Plan> {
+fn plan_for(play: &mut TestKeyspace, line: &str) -> Option<Plan> {
     match plan_within(play, line, u64::MAX) {
         Planned::Plan(plan) => Some(*plan),
         Planned::AsItIs | Planned::StoresNothing => None,
@@ -32,7 +32,7 @@ fn plan_for(play: &mut Play, line: &str) -> Option<Plan> {
     }
 }
 
-fn plan_within(play: &mut Play, line: &str, bytes_max: u64) -> Planned {
+fn plan_within(play: &mut TestKeyspace, line: &str, bytes_max: u64) -> Planned {
     let Reply::Int(object) = play.run("STAGE.BEGIN") else { panic!("no object") };
     let args = OwnedArgs::new(words(line));
     let spec = command::lookup(args.as_args().at(0)).unwrap();
@@ -40,24 +40,24 @@ fn plan_within(play: &mut Play, line: &str, bytes_max: u64) -> Planned {
         .unwrap()
 }
 
-fn send(play: &mut Play, args: &OwnedArgs) -> Reply {
+fn send(play: &mut TestKeyspace, args: &OwnedArgs) -> Reply {
     play.apply(&args.as_args().iter_from(0).map(<[u8]>::to_vec).collect::<Vec<_>>())
 }
 
 /// Does everything except STAGE.PUBLISH.
-fn stage(play: &mut Play, line: &str) -> Plan {
+fn stage(play: &mut TestKeyspace, line: &str) -> Plan {
     let plan = plan_for(play, line).unwrap();
     plan.pieces.iter().for_each(|piece| assert_eq!(send(play, piece), Reply::Ok));
     plan
 }
 
-fn clean(play: &mut Play) {
+fn clean(play: &mut TestKeyspace) {
     while play.keyspace.housekeeping_due(play.now_ms).unwrap() {
         play.entry(|keyspace| keyspace.housekeep(1000, 10_000).unwrap());
     }
 }
 
-fn elements(play: &Play) -> usize {
+fn elements(play: &TestKeyspace) -> usize {
     records(play.keyspace.engine(), &[space::SUB]).len()
 }
 
@@ -101,7 +101,7 @@ fn a_staged_command_has_the_same_effect_as_the_original_command() {
 #[test]
 fn a_sorted_set_with_several_levels_of_fences_is_staged() {
     const MEMBERS: i64 = 24_000;
-    let mut play = Play::in_format(3);
+    let mut play = TestKeyspace::in_format(3);
     let members = Vec::from_iter((0..MEMBERS).map(|n| format!("{n} m{n}")));
     play.run(&format!("ZADD z {}", members.join(" ")));
     for line in ["ZUNIONSTORE to 1 z", "ZRANGESTORE to z 0 -1"] {

@@ -12,13 +12,13 @@ use quorate_api::acl::{ROOT, Role, Roles};
 use quorate_api::limits::{ROLES_BYTES_MAX, USER_NAME_BYTES_MAX};
 use quorate_api::{Args, Reply};
 
-use crate::context::applying::Applying;
+use crate::context::applying::WriteContext;
 use crate::context::number;
 use crate::context::stop::{Outcome, Stop};
 use crate::layout::system_space;
 
 /// ACL.ROLES. The reply is nil if the roles have changed since the change was prepared.
-pub(crate) fn change(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
+pub(crate) fn change(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
     let Some(seen) = number::parse_u64(args.at(1)) else { return Ok(Reply::not_an_integer()) };
     let users = &on.store.system.users;
     if users.roles().changed != seen {
@@ -48,7 +48,7 @@ pub(crate) fn change(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
 }
 
 fn put(
-    on: &mut Applying<'_>,
+    on: &mut WriteContext<'_>,
     roles: &mut Roles,
     name: &[u8],
     role: Option<Role>,

@@ -4,21 +4,21 @@ use quorate_api::acl::Known;
 
 use super::*;
 use crate::store::users::load;
-use crate::testing::{Play, audit, records};
+use crate::testing::{TestKeyspace, audit, records};
 
-fn put(play: &mut Play, name: &str, changed: u64, keeps: &str, rules: &str) -> Reply {
+fn put(play: &mut TestKeyspace, name: &str, changed: u64, keeps: &str, rules: &str) -> Reply {
     let changed = changed.to_string();
     let words = ["ACL.PUT", name, &changed, keeps, rules];
     play.apply(&words.map(|word| word.as_bytes().to_vec()))
 }
 
-fn known(play: &Play, name: &str) -> Arc<Known> {
+fn known(play: &TestKeyspace, name: &str) -> Arc<Known> {
     Arc::clone(play.keyspace.users().get(name.as_bytes()).unwrap())
 }
 
 #[test]
 fn changing_a_user_requires_the_revision_of_its_last_change() {
-    let mut play = Play::default();
+    let mut play = TestKeyspace::default();
     assert_eq!(put(&mut play, "ann", 5, "0", "on +get"), Reply::Nil);
     assert_eq!(put(&mut play, "ann", 0, "1", "on +get"), Reply::Ok);
     assert_eq!(put(&mut play, "ann", 0, "1", "on +set"), Reply::Nil);
@@ -39,7 +39,7 @@ fn changing_a_user_requires_the_revision_of_its_last_change() {
 
 #[test]
 fn users_outlive_flushes_and_restarts_until_they_are_deleted() {
-    let mut play = Play::default();
+    let mut play = TestKeyspace::default();
     for name in ["ann", "bob"] {
         assert_eq!(put(&mut play, name, 0, "0", "on nopass ~a) ( +get )"), Reply::Ok);
     }
@@ -55,7 +55,7 @@ fn users_outlive_flushes_and_restarts_until_they_are_deleted() {
     audit(&play.keyspace);
 }
 
-fn change_roles(play: &mut Play, words: &[&[u8]]) -> Reply {
+fn change_roles(play: &mut TestKeyspace, words: &[&[u8]]) -> Reply {
     let changed = play.keyspace.users().roles().changed.to_string();
     let words = [&[b"ACL.ROLES", changed.as_bytes()], words].concat();
     play.apply(&Vec::from_iter(words.into_iter().map(<[u8]>::to_vec)))
@@ -63,7 +63,7 @@ fn change_roles(play: &mut Play, words: &[&[u8]]) -> Reply {
 
 #[test]
 fn roles_and_authentication_are_the_same_after_a_restart_and_only_a_loss_ends_an_acl_version() {
-    let (mut play, read_k) = (Play::in_format(4), b"\x01\0\0\0\x01k\0\0\0\0".as_slice());
+    let (mut play, read_k) = (TestKeyspace::in_format(4), b"\x01\0\0\0\x01k\0\0\0\0".as_slice());
     assert_eq!(change_roles(&mut play, &[b"ENABLE"]), Reply::Nil, "there is no root");
     assert_eq!(put(&mut play, "root", 0, "0", "on role:root role:r"), Reply::Ok);
     for (words, keeps) in [
@@ -89,7 +89,7 @@ fn roles_and_authentication_are_the_same_after_a_restart_and_only_a_loss_ends_an
 #[test]
 fn before_format_4_a_lease_confined_to_ranges_is_refused_as_older_members_refuse_it() {
     for (format, is_known) in [(3, false), (4, true)] {
-        let mut play = Play::in_format(format);
+        let mut play = TestKeyspace::in_format(format);
         play.run("VKV.LEASE GRANT 9 ID 1");
         play.run("VKV.PUT k v LEASE 1");
         assert!(play.run("VKV.LEASE KEEPALIVE 1 RANGE a k").is_error());
@@ -103,7 +103,7 @@ fn before_format_4_a_lease_confined_to_ranges_is_refused_as_older_members_refuse
 
 #[test]
 fn changes_to_users_in_a_dry_run_are_discarded() {
-    let mut play = Play::default();
+    let mut play = TestKeyspace::default();
     assert_eq!(put(&mut play, "ann", 0, "0", "on"), Reply::Ok);
     let before = Arc::clone(play.keyspace.users());
     play.keyspace.dry_run_here(|trial| {
@@ -115,7 +115,7 @@ fn changes_to_users_in_a_dry_run_are_discarded() {
 
 #[test]
 fn names_and_rules_have_a_limit() {
-    let mut play = Play::default();
+    let mut play = TestKeyspace::default();
     for (name, rules) in
         [("n".repeat(USER_NAME_BYTES_MAX + 1), 1), ("n".to_owned(), USER_BYTES_MAX + 1)]
     {

@@ -3,24 +3,24 @@
 
 use super::*;
 use crate::system::housekeep::Housekept;
-use crate::testing::Play;
+use crate::testing::TestKeyspace;
 use quorate_api::Reply;
 
 /// Watches `key` now, in the currently selected database.
-fn watch(play: &mut Play, key: &'static str) -> WatchRef<'static> {
+fn watch(play: &mut TestKeyspace, key: &'static str) -> WatchRef<'static> {
     let Reply::Array(parts) = play.run(&format!("REVISIONS {key}")) else { panic!("no list") };
     let [Reply::Int(revision), Reply::Int(seen)] = parts.as_slice() else { panic!("{parts:?}") };
     let (revision, seen) = (revision.cast_unsigned(), seen.cast_unsigned());
     WatchRef { db: play.db, key: key.as_bytes(), revision, seen }
 }
 
-fn holds(play: &mut Play, watch: WatchRef<'_>) -> bool {
+fn holds(play: &mut TestKeyspace, watch: WatchRef<'_>) -> bool {
     play.entry(|keyspace| keyspace.watches_hold([watch]).unwrap())
 }
 
 /// Runs `before`, watches `k`, runs `then`, and returns whether the watch is still valid.
 fn survives(before: &[&str], then: &[&str]) -> bool {
-    let mut play = Play::default();
+    let mut play = TestKeyspace::default();
     before.iter().for_each(|line| drop(play.say(line)));
     let watch = watch(&mut play, "k");
     then.iter().for_each(|line| drop(play.say(line)));
@@ -79,7 +79,7 @@ fn an_absent_key_that_was_created_and_deleted_again_aborts() {
 
 #[test]
 fn a_key_that_expired_and_was_removed_aborts_and_its_successor_too() {
-    let mut play = Play::default();
+    let mut play = TestKeyspace::default();
     let absent = watch(&mut play, "k");
     play.run("SET k v PX 5");
     let present = watch(&mut play, "k");
@@ -92,7 +92,7 @@ fn a_key_that_expired_and_was_removed_aborts_and_its_successor_too() {
 
 #[test]
 fn a_key_seen_expired_does_not_abort_when_it_is_removed() {
-    let mut play = Play::default();
+    let mut play = TestKeyspace::default();
     play.run("SET k v PX 5");
     play.now_ms += 5;
     let stale = watch(&mut play, "k");
@@ -118,7 +118,7 @@ fn databases_swapped_there_and_back_abort() {
 
 #[test]
 fn a_watch_of_an_absent_key_from_before_the_floor_aborts() {
-    let mut play = Play::default();
+    let mut play = TestKeyspace::default();
     let old = watch(&mut play, "k");
     play.run("SET l v");
     let present = watch(&mut play, "l");
@@ -134,7 +134,7 @@ fn a_watch_of_an_absent_key_from_before_the_floor_aborts() {
 
 #[test]
 fn a_transaction_sees_its_watches_before_its_own_commands() {
-    let mut play = Play::default();
+    let mut play = TestKeyspace::default();
     let key = watch(&mut play, "k");
     let held = play.entry(|keyspace| keyspace.watches_hold([key, key]).unwrap());
     assert!(held);
@@ -146,7 +146,7 @@ fn a_transaction_sees_its_watches_before_its_own_commands() {
 
 #[test]
 fn other_keys_rarely_share_a_bucket() {
-    let mut play = Play::default();
+    let mut play = TestKeyspace::default();
     let watches: Vec<_> = (0..200).map(|number| format!("{{tag}}watched:{number}")).collect();
     let seen = watch(&mut play, "k").seen;
     for number in 0..100 {

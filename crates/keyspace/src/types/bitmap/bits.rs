@@ -8,9 +8,9 @@ use quorate_api::{Args, Reply};
 use quorate_engine::Patch;
 
 use super::{byte_of, offset};
-use crate::context::applying::Applying;
+use crate::context::applying::WriteContext;
 use crate::context::number;
-use crate::context::reading::Reading;
+use crate::context::reading::ReadContext;
 use crate::context::stop::{Outcome, Stop};
 use crate::layout::record::Record;
 use crate::store::event::Event;
@@ -30,7 +30,7 @@ fn byte(string: &Record<'_>, at: usize) -> Option<u8> {
 }
 
 /// SETBIT key offset value.
-pub(super) fn setbit(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
+pub(super) fn setbit(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
     let offset = offset(args.at(2))?;
     let is_set = match number::parse(args.at(3)) {
         Some(bit @ (0 | 1)) => bit == 1,
@@ -51,7 +51,7 @@ pub(super) fn setbit(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
 }
 
 /// GETBIT key offset.
-pub(super) fn getbit(on: &Reading<'_>, args: Args<'_>) -> Outcome {
+pub(super) fn getbit(on: &ReadContext<'_>, args: Args<'_>) -> Outcome {
     let offset = offset(args.at(2))?;
     let found = on.find_string(args.at(1))?;
     let byte = found.as_ref().and_then(|record| byte(record, byte_of(offset)));
@@ -139,7 +139,7 @@ type Bounds<End> = Result<(i64, End, Unit), Stop>;
 /// The command's string and its `bounds`; `None` if the key does not exist. The cluster format
 /// decides whether invalid bounds are reported before the key is looked up.
 fn string_and<'a, T>(
-    on: &Reading<'a>,
+    on: &ReadContext<'a>,
     args: Args<'_>,
     bounds: Result<T, Stop>,
 ) -> Result<Option<(Record<'a>, T)>, Stop> {
@@ -150,7 +150,7 @@ fn string_and<'a, T>(
 }
 
 /// The range of BITCOUNT.
-fn counted(on: &Reading<'_>, args: Args<'_>) -> Bounds<i64> {
+fn counted(on: &ReadContext<'_>, args: Args<'_>) -> Bounds<i64> {
     match args.len() {
         2 => return Ok((0, -1, Unit::Bytes)),
         4 | 5 => {}
@@ -168,7 +168,7 @@ fn counted(on: &Reading<'_>, args: Args<'_>) -> Bounds<i64> {
 }
 
 /// BITCOUNT key [start end [BYTE | BIT]].
-pub(super) fn bitcount(on: &Reading<'_>, args: Args<'_>) -> Outcome {
+pub(super) fn bitcount(on: &ReadContext<'_>, args: Args<'_>) -> Outcome {
     let Some((record, (start, end, unit))) = string_and(on, args, counted(on, args))? else {
         return Ok(Reply::Int(0));
     };
@@ -188,7 +188,7 @@ fn searched(args: Args<'_>) -> Bounds<Option<i64>> {
 }
 
 /// BITPOS key bit [start [end [BYTE | BIT]]].
-pub(super) fn bitpos(on: &Reading<'_>, args: Args<'_>) -> Outcome {
+pub(super) fn bitpos(on: &ReadContext<'_>, args: Args<'_>) -> Outcome {
     let is_set = match number::parse_or_error(args.at(2))? {
         bit @ (0 | 1) => bit == 1,
         _ => return Ok(Reply::err("The bit argument must be 1 or 0.")),

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use quorate_api::{Args, Kind, Reply};
 
-use crate::context::applying::Applying;
+use crate::context::applying::WriteContext;
 use crate::context::stop::{Outcome, Stop};
 use crate::layout::record::{Encoding, Record};
 use crate::store::event::Event;
@@ -104,7 +104,7 @@ fn set_once(result: &mut [u8], sources: &[Source<'_>]) {
 }
 
 /// BITOP <AND | OR | XOR | NOT | DIFF | DIFF1 | ANDOR | ONE> destkey key [key ...].
-pub(super) fn bitop(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
+pub(super) fn bitop(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
     let operation = Operation::parse(args.at(1), on.store.format())?;
     if operation == Operation::Not && args.len() != 4 {
         return Ok(Reply::err("BITOP NOT must be called with a single source key."));

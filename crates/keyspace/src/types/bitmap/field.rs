@@ -8,9 +8,9 @@ use quorate_api::{Args, Reply};
 use quorate_engine::Patch;
 
 use super::{byte_of, in_range};
-use crate::context::applying::Applying;
+use crate::context::applying::WriteContext;
 use crate::context::number;
-use crate::context::reading::Reading;
+use crate::context::reading::ReadContext;
 use crate::context::stop::{Outcome, Stop};
 use crate::layout::record::Record;
 use crate::store::event::Event;
@@ -184,12 +184,12 @@ fn reply(number: i128) -> Reply {
 
 /// BITFIELD key [GET type offset | [OVERFLOW <WRAP | SAT | FAIL>] <SET type offset value | INCRBY
 /// type offset increment> ...].
-pub(super) fn bitfield(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
+pub(super) fn bitfield(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
     let steps = parse(args)?;
     let place = on.place(args.at(1));
     let old = on.find_string(&place)?;
     let end = written(&steps).map(|bytes| bytes.end).max().unwrap_or_default();
-    Applying::check_length(end)?;
+    WriteContext::check_length(end)?;
     // The bytes that differ from the stored ones, by offset.
     let mut changed = BTreeMap::<usize, u8>::new();
     let mut answers = Vec::with_capacity(steps.len());
@@ -239,7 +239,7 @@ pub(super) fn bitfield(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
 }
 
 /// BITFIELD_RO key [GET type offset ...].
-pub(super) fn bitfield_ro(on: &Reading<'_>, args: Args<'_>) -> Outcome {
+pub(super) fn bitfield_ro(on: &ReadContext<'_>, args: Args<'_>) -> Outcome {
     let steps = parse(args)?;
     let found = on.find_string(args.at(1))?;
     if steps.iter().any(|step| !matches!(step.action, Action::Get)) {

@@ -3,7 +3,7 @@
 
 use quorate_api::limits::VALUE_BYTES_MAX;
 
-use crate::testing::{Play, play};
+use crate::testing::{TestKeyspace, play};
 
 #[test]
 fn bits_of_a_long_string_are_changed_in_place() {
@@ -31,7 +31,7 @@ fn bits_of_a_long_string_are_changed_in_place() {
 fn a_bitmap_cannot_exceed_the_value_size_limit() {
     let last = VALUE_BYTES_MAX * 8 - 1;
     let too_long = "(Err) string exceeds maximum allowed size (proto-max-bulk-len)";
-    let mut play = Play::default();
+    let mut play = TestKeyspace::default();
     assert_eq!(play.say(&format!("SETBIT k {} 1", last + 1)), too_long);
     assert_eq!(play.say(&format!("BITFIELD k SET u2 {last} 1")), too_long);
     assert_eq!(play.say(&format!("GETBIT k {}", last + 1)), "0");
@@ -42,7 +42,7 @@ fn a_bitmap_cannot_exceed_the_value_size_limit() {
 
 #[test]
 fn a_command_that_changes_no_bit_writes_nothing() {
-    let mut play = Play::default();
+    let mut play = TestKeyspace::default();
     play.say("SETBIT k 9 1");
     let mut revision = |line: &str| {
         play.say(line);
@@ -74,7 +74,7 @@ fn a_string_becomes_raw_when_one_of_its_bits_changes() {
 
 #[test]
 fn a_string_that_is_named_often_is_combined_once() {
-    let mut play = Play::default();
+    let mut play = TestKeyspace::default();
     play.say("SETBIT long 8388607 1");
     play.say("SETBIT short 0 1");
     for (line, ones) in [
@@ -94,7 +94,7 @@ fn a_string_that_is_named_often_is_combined_once() {
 
 #[test]
 fn a_wrong_range_is_refused_whatever_the_key_holds() {
-    let mut play = Play::in_format(3);
+    let mut play = TestKeyspace::in_format(3);
     play.say("SET string v");
     play.say("RPUSH list v");
     for line in ["BITCOUNT key 1", "BITCOUNT key a 1", "BITCOUNT key -1 -2 x", "BITPOS key 1 a"] {

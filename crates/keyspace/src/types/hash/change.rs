@@ -3,19 +3,19 @@
 use quorate_api::{Args, CommandId, Kind, Reply};
 
 use super::expiry;
-use crate::context::applying::Applying;
+use crate::context::applying::WriteContext;
 use crate::context::long_double::LongDouble;
 use crate::context::number::{self, Decimal};
 use crate::context::stop::{Outcome, Stop, wrong_arity};
 use crate::store::event::Event;
 use crate::types::editing::Editing;
 
-fn open<'k>(on: &mut Applying<'_>, args: Args<'k>) -> Result<Editing<'k>, Stop> {
+fn open<'k>(on: &mut WriteContext<'_>, args: Args<'k>) -> Result<Editing<'k>, Stop> {
     Editing::open(on, args.at(1), Kind::Hash)
 }
 
 /// HSET key field value [field value ...], HMSET with the same arguments.
-pub(crate) fn hset(on: &mut Applying<'_>, id: CommandId, args: Args<'_>) -> Outcome {
+pub(crate) fn hset(on: &mut WriteContext<'_>, id: CommandId, args: Args<'_>) -> Outcome {
     if !args.len().is_multiple_of(2) {
         return Ok(wrong_arity(on.name));
     }
@@ -34,7 +34,7 @@ pub(crate) fn hset(on: &mut Applying<'_>, id: CommandId, args: Args<'_>) -> Outc
 }
 
 /// HSETNX key field value.
-pub(crate) fn hsetnx(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
+pub(crate) fn hsetnx(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
     let mut hash = open(on, args)?;
     expiry::settle(on, &mut hash, args.at(2))?;
     if hash.get(on, args.at(2))?.is_some() {
@@ -46,7 +46,7 @@ pub(crate) fn hsetnx(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
 }
 
 /// HDEL key field [field ...].
-pub(crate) fn hdel(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
+pub(crate) fn hdel(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
     let mut hash = open(on, args)?;
     let mut deleted = 0;
     for field in args.iter_from(2) {
@@ -59,7 +59,7 @@ pub(crate) fn hdel(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
 }
 
 /// HINCRBY key field increment.
-pub(crate) fn hincrby(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
+pub(crate) fn hincrby(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
     let increment = number::parse_or_error(args.at(3))?;
     let mut hash = open(on, args)?;
     expiry::settle(on, &mut hash, args.at(2))?;
@@ -79,7 +79,7 @@ pub(crate) fn hincrby(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
 }
 
 /// HINCRBYFLOAT key field increment.
-pub(crate) fn hincrbyfloat(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
+pub(crate) fn hincrbyfloat(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
     let Some(increment) = LongDouble::parse(args.at(3)) else {
         return Ok(Reply::err("value is not a valid float"));
     };

@@ -6,10 +6,10 @@ use quorate_api::Reply;
 use quorate_engine::Reader;
 use quorate_rdb::{self as rdb, Piece};
 
-use super::expiry::{self, Gone};
-use crate::context::applying::Applying;
+use super::expiry::{self, ExpiredFields};
+use crate::context::applying::WriteContext;
 use crate::context::number;
-use crate::context::reading::Reading;
+use crate::context::reading::ReadContext;
 use crate::context::stop::{Outcome, Stop};
 use crate::layout::record::{Encoding, Record};
 use crate::types::data_type::{DataType, Read};
@@ -38,8 +38,8 @@ pub(crate) const TYPE: DataType = DataType {
 };
 
 /// The reply of KV.CONTENT. A field that expires is returned with its expiry time.
-fn content(on: &Reading<'_>, record: &Record<'_>) -> Outcome {
-    let gone = Gone::of(on, record).all()?;
+fn content(on: &ReadContext<'_>, record: &Record<'_>) -> Outcome {
+    let gone = ExpiredFields::of(on, record).all()?;
     let (mut elements, mut failed) = (Vec::new(), None);
     Dictionary::of(on.reader, record)?.visit(&mut |name, value| {
         if gone.contains(name) {
@@ -84,7 +84,11 @@ fn are_valid(Elements { has_times, args, first, .. }: Elements<'_>) -> bool {
     !has_times || args.iter_from(first + 2).step_by(3).all(is_time)
 }
 
-fn restore(on: &mut Applying<'_>, target: Target<'_>, elements: Elements<'_>) -> Result<(), Stop> {
+fn restore(
+    on: &mut WriteContext<'_>,
+    target: Target<'_>,
+    elements: Elements<'_>,
+) -> Result<(), Stop> {
     let (old, mut hash) = (target.old, target.edit(on, elements)?);
     let mut rest = elements.args.iter_from(elements.first);
     while let (Some(name), Some(value)) = (rest.next(), rest.next()) {

@@ -18,8 +18,8 @@ use std::ops::ControlFlow;
 use quorate_api::Kind;
 use quorate_engine::{EngineError, Reader};
 
-use crate::context::applying::Applying;
-use crate::context::reading::Reading;
+use crate::context::applying::WriteContext;
+use crate::context::reading::ReadContext;
 use crate::context::stop::Stop;
 use crate::layout::codec::Decoder;
 use crate::layout::copies::Copies;
@@ -93,7 +93,7 @@ pub(crate) fn time(
 
 /// When a field of a hash that is being changed expires, if it does.
 pub(crate) fn time_in(
-    on: &Applying<'_>,
+    on: &WriteContext<'_>,
     of: &Editing<'_>,
     field: &[u8],
 ) -> Result<Option<u64>, EngineError> {
@@ -107,7 +107,7 @@ pub(crate) fn time_in(
 
 /// Removes `field` if it has expired, so that a command does not find it.
 pub(crate) fn settle(
-    on: &mut Applying<'_>,
+    on: &mut WriteContext<'_>,
     of: &mut Editing<'_>,
     field: &[u8],
 ) -> Result<(), EngineError> {
@@ -123,7 +123,7 @@ pub(crate) fn settle(
 
 /// Removes the expiry of `field`; true if it had one.
 pub(crate) fn forget(
-    on: &mut Applying<'_>,
+    on: &mut WriteContext<'_>,
     of: &mut Editing<'_>,
     field: &[u8],
 ) -> Result<bool, EngineError> {
@@ -138,7 +138,7 @@ pub(crate) fn forget(
 
 /// Sets when `field`, which must exist, expires.
 pub(crate) fn set(
-    on: &mut Applying<'_>,
+    on: &mut WriteContext<'_>,
     of: &mut Editing<'_>,
     field: &[u8],
     expire_ms: u64,
@@ -152,7 +152,7 @@ pub(crate) fn set(
 
 /// Looks up the earliest expiry time of any field, and stores it in the header of the hash's
 /// record.
-fn note_first(on: &Applying<'_>, of: &mut Editing<'_>, object: u64) -> Result<(), EngineError> {
+fn note_first(on: &WriteContext<'_>, of: &mut Editing<'_>, object: u64) -> Result<(), EngineError> {
     let first = on.store.first_of(&space::sub(object, &[BY_TIME]))?;
     of.fields_expire_at(first.map(|(key, _)| time_of_entry(&key)).transpose()?);
     Ok(())
@@ -191,7 +191,7 @@ pub(crate) fn remove_due(
         };
         removed += store.quietly_if_foreign(db, key, |store| {
             let copies = &Copies::default();
-            let mut on = Applying { store, copies, db, revision, now_ms, name: "", seed: 0 };
+            let mut on = WriteContext { store, copies, db, revision, now_ms, name: "", seed: 0 };
             remove_due_of(&mut on, key, budget - removed)
         })?;
     }
@@ -199,7 +199,11 @@ pub(crate) fn remove_due(
 }
 
 /// Removes up to `budget` expired fields of the hash `key`; returns their number.
-fn remove_due_of(on: &mut Applying<'_>, key: &[u8], budget: usize) -> Result<usize, EngineError> {
+fn remove_due_of(
+    on: &mut WriteContext<'_>,
+    key: &[u8],
+    budget: usize,
+) -> Result<usize, EngineError> {
     let wrong = |_: Stop| damaged("index of hashes with fields that expire");
     let (mut hash, mut removed) = (Editing::open(on, key, Kind::Hash).map_err(wrong)?, 0);
     // If the hash is empty here, the key itself had expired: opening it has removed the key and its
@@ -224,15 +228,15 @@ fn remove_due_of(on: &mut Applying<'_>, key: &[u8], budget: usize) -> Result<usi
 
 /// The fields of a hash that have expired, but were not yet removed. They must not be visible to a
 /// read.
-pub(crate) struct Gone<'a> {
-    on: &'a Reading<'a>,
+pub(crate) struct ExpiredFields<'a> {
+    on: &'a ReadContext<'a>,
     /// The object ID of the hash's records, or `None` while no field has expired.
     object: Option<u64>,
 }
 
-impl<'a> Gone<'a> {
+impl<'a> ExpiredFields<'a> {
     /// The expired fields of the hash with this record.
-    pub(crate) fn of(on: &'a Reading<'a>, record: &Record<'_>) -> Self {
+    pub(crate) fn of(on: &'a ReadContext<'a>, record: &Record<'_>) -> Self {
         let is_due = record.head().fields_expire_ms.is_some_and(|first| first <= on.expiry_clock());
         Self { on, object: record.brief().object().filter(|_| is_due) }
     }
@@ -269,7 +273,7 @@ impl<'a> Gone<'a> {
 
 /// When a field expires, for a read; `None` if it does not.
 pub(crate) fn time_at(
-    on: &Reading<'_>,
+    on: &ReadContext<'_>,
     record: &Record<'_>,
     field: &[u8],
 ) -> Result<Option<u64>, EngineError> {

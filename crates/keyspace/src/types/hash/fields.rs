@@ -8,7 +8,7 @@ use quorate_api::{Args, Kind, Reply};
 use quorate_engine::EngineError;
 
 use super::expiry;
-use crate::context::applying::Applying;
+use crate::context::applying::WriteContext;
 use crate::context::expiry::Time;
 use crate::context::number;
 use crate::context::stop::{Outcome, Stop};
@@ -44,7 +44,7 @@ struct Options {
 }
 
 impl Options {
-    fn parse(on: &Applying<'_>, args: Args<'_>, verb: Verb) -> Result<Self, Stop> {
+    fn parse(on: &WriteContext<'_>, args: Args<'_>, verb: Verb) -> Result<Self, Stop> {
         let (untimed, means) = match verb {
             Verb::Set => ("KEEPTTL", Lifetime::Keep),
             Verb::Get => ("PERSIST", Lifetime::Persist),
@@ -106,7 +106,7 @@ fn wrong(text: &str) -> Stop {
 /// Applies `lifetime` to `field`, which must exist. A deadline that has passed removes the field.
 /// Returns the event to emit, or `None` if nothing has changed.
 fn give(
-    on: &mut Applying<'_>,
+    on: &mut WriteContext<'_>,
     hash: &mut Editing<'_>,
     field: &[u8],
     lifetime: Lifetime,
@@ -128,7 +128,7 @@ fn give(
 
 /// HSETEX key [NX | XX] [FNX | FXX] [EX seconds | PX milliseconds | EXAT ... | PXAT ... | KEEPTTL]
 /// FIELDS numfields field value [field value ...].
-pub(crate) fn hsetex(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
+pub(crate) fn hsetex(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
     let options = Options::parse(on, args, Verb::Set)?;
     let pairs = options.fields.step_by(2).map(|at| (args.at(at), args.at(at + 1)));
     let mut hash = Editing::open(on, args.at(1), Kind::Hash)?;
@@ -153,7 +153,7 @@ pub(crate) fn hsetex(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
 /// Returns the value of `field`, or nil if it is missing, and then applies `lifetime` to it. If
 /// that changes the field, `event` is set to the event to emit.
 fn get_and_give(
-    on: &mut Applying<'_>,
+    on: &mut WriteContext<'_>,
     hash: &mut Editing<'_>,
     field: &[u8],
     lifetime: Lifetime,
@@ -168,7 +168,7 @@ fn get_and_give(
 
 /// HGETEX key [EX seconds | PX milliseconds | EXAT ... | PXAT ... | PERSIST] FIELDS numfields field
 /// [field ...].
-pub(crate) fn hgetex(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
+pub(crate) fn hgetex(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
     let mut hash = Editing::open(on, args.at(1), Kind::Hash)?;
     let options = Options::parse(on, args, Verb::Get)?;
     let lifetime = options.lifetime.unwrap_or(Lifetime::Keep);
@@ -192,7 +192,7 @@ pub(crate) fn hgetex(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
 }
 
 /// HGETDEL key FIELDS numfields field [field ...].
-pub(crate) fn hgetdel(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
+pub(crate) fn hgetdel(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
     let mut hash = Editing::open(on, args.at(1), Kind::Hash)?;
     let fields = super::times::fields(args, 2, "Number of fields must be a positive integer")?;
     let (over, mut event) = (Lifetime::Until(0), None);

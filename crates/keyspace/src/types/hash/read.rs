@@ -7,12 +7,12 @@ use std::ops::ControlFlow;
 use quorate_api::{Args, Kind, Reply};
 use quorate_engine::Found;
 
-use super::expiry::Gone;
+use super::expiry::ExpiredFields;
 use crate::context::number;
-use crate::context::reading::Reading;
+use crate::context::reading::ReadContext;
 use crate::context::stop::{Outcome, Stop};
 use crate::layout::record::Record;
-use crate::store::chance::Chance;
+use crate::store::chance::SplitMix;
 use crate::types::dictionary::{self, Dictionary, Element};
 use crate::types::random;
 use crate::types::scan;
@@ -21,7 +21,7 @@ use crate::types::scan;
 /// expired.
 const DRAW_FORMAT: u64 = 3;
 
-fn find<'a>(on: &Reading<'a>, args: Args<'_>) -> Result<Option<Record<'a>>, Stop> {
+fn find<'a>(on: &ReadContext<'a>, args: Args<'_>) -> Result<Option<Record<'a>>, Stop> {
     on.find_kind(args.at(1), Kind::Hash)
 }
 
@@ -32,7 +32,7 @@ fn length(bytes: usize) -> Reply {
 /// Calls `reply` with the value of the field in argument 2. Returns `missing` if the key or the
 /// field does not exist.
 fn of_field(
-    on: &Reading<'_>,
+    on: &ReadContext<'_>,
     args: Args<'_>,
     missing: Reply,
     reply: impl FnOnce(&Found<'_>) -> Reply,
@@ -40,31 +40,31 @@ fn of_field(
     let Some(record) = find(on, args)? else { return Ok(missing) };
     let found = Dictionary::of(on.reader, &record)?.get(args.at(2))?;
     match found {
-        Some(value) if !Gone::of(on, &record).has(args.at(2))? => Ok(reply(&value)),
+        Some(value) if !ExpiredFields::of(on, &record).has(args.at(2))? => Ok(reply(&value)),
         _ => Ok(missing),
     }
 }
 
 /// HGET key field.
-pub(crate) fn hget(on: &Reading<'_>, args: Args<'_>) -> Outcome {
+pub(crate) fn hget(on: &ReadContext<'_>, args: Args<'_>) -> Outcome {
     of_field(on, args, Reply::Nil, |value| dictionary::reply(value, on.copies))
 }
 
 /// HEXISTS key field.
-pub(crate) fn hexists(on: &Reading<'_>, args: Args<'_>) -> Outcome {
+pub(crate) fn hexists(on: &ReadContext<'_>, args: Args<'_>) -> Outcome {
     of_field(on, args, Reply::Int(0), |_| Reply::Int(1))
 }
 
 /// HSTRLEN key field.
-pub(crate) fn hstrlen(on: &Reading<'_>, args: Args<'_>) -> Outcome {
+pub(crate) fn hstrlen(on: &ReadContext<'_>, args: Args<'_>) -> Outcome {
     of_field(on, args, Reply::Int(0), |value| length(value.len()))
 }
 
 /// HMGET key field [field ...].
-pub(crate) fn hmget(on: &Reading<'_>, args: Args<'_>) -> Outcome {
+pub(crate) fn hmget(on: &ReadContext<'_>, args: Args<'_>) -> Outcome {
     let record = find(on, args)?;
     let hash = record.as_ref().map(|record| Dictionary::of(on.reader, record)).transpose()?;
-    let gone = record.as_ref().map(|record| Gone::of(on, record));
+    let gone = record.as_ref().map(|record| ExpiredFields::of(on, record));
     let value = |field| {
         let found = hash.as_ref().map_or(Ok(None), |hash| hash.get(field))?;
         let is_gone = gone.as_ref().map_or(Ok(false), |gone| gone.has(field))?;
@@ -75,21 +75,21 @@ pub(crate) fn hmget(on: &Reading<'_>, args: Args<'_>) -> Outcome {
 }
 
 /// HLEN key.
-pub(crate) fn hlen(on: &Reading<'_>, args: Args<'_>) -> Outcome {
+pub(crate) fn hlen(on: &ReadContext<'_>, args: Args<'_>) -> Outcome {
     let Some(record) = find(on, args)? else { return Ok(Reply::Int(0)) };
-    let gone = Gone::of(on, &record).all()?.len() as u64;
+    let gone = ExpiredFields::of(on, &record).all()?.len() as u64;
     let count = Dictionary::of(on.reader, &record)?.len().saturating_sub(gone);
     Ok(Reply::Int(i64::try_from(count).unwrap_or(i64::MAX)))
 }
 
 /// Calls `take` for each field with its value.
 fn each(
-    on: &Reading<'_>,
+    on: &ReadContext<'_>,
     args: Args<'_>,
     take: &mut dyn FnMut(&[u8], &Found<'_>),
 ) -> Result<(), Stop> {
     let Some(record) = find(on, args)? else { return Ok(()) };
-    let gone = Gone::of(on, &record).all()?;
+    let gone = ExpiredFields::of(on, &record).all()?;
     Dictionary::of(on.reader, &record)?.visit(&mut |field, value| {
         if !gone.contains(field) {
             take(field, value);
@@ -100,7 +100,7 @@ fn each(
 }
 
 /// HGETALL key.
-pub(crate) fn hgetall(on: &Reading<'_>, args: Args<'_>) -> Outcome {
+pub(crate) fn hgetall(on: &ReadContext<'_>, args: Args<'_>) -> Outcome {
     let mut pairs = Vec::new();
     each(on, args, &mut |field, value| {
         pairs.push((on.copies.reply(field), dictionary::reply(value, on.copies)));
@@ -109,23 +109,23 @@ pub(crate) fn hgetall(on: &Reading<'_>, args: Args<'_>) -> Outcome {
 }
 
 /// HKEYS key.
-pub(crate) fn hkeys(on: &Reading<'_>, args: Args<'_>) -> Outcome {
+pub(crate) fn hkeys(on: &ReadContext<'_>, args: Args<'_>) -> Outcome {
     let mut fields = Vec::new();
     each(on, args, &mut |field, _| fields.push(on.copies.reply(field)))?;
     Ok(Reply::Array(fields))
 }
 
 /// HVALS key.
-pub(crate) fn hvals(on: &Reading<'_>, args: Args<'_>) -> Outcome {
+pub(crate) fn hvals(on: &ReadContext<'_>, args: Args<'_>) -> Outcome {
     let mut values = Vec::new();
     each(on, args, &mut |_, value| values.push(dictionary::reply(value, on.copies)))?;
     Ok(Reply::Array(values))
 }
 
 /// HSCAN key cursor [MATCH pattern] [COUNT count] [NOVALUES].
-pub(crate) fn hscan(on: &Reading<'_>, args: Args<'_>) -> Outcome {
+pub(crate) fn hscan(on: &ReadContext<'_>, args: Args<'_>) -> Outcome {
     let record = on.peek(args.at(1))?;
-    let (gone, mut failed) = (record.map(|record| Gone::of(on, &record)), None);
+    let (gone, mut failed) = (record.map(|record| ExpiredFields::of(on, &record)), None);
     let reply = scan::elements(on, args, Kind::Hash, &mut |field, value, found| match gone
         .as_ref()
         .map_or(Ok(false), |gone| gone.has(field))
@@ -143,10 +143,10 @@ pub(crate) fn hscan(on: &Reading<'_>, args: Args<'_>) -> Outcome {
 /// Draws `count` distinct fields of `hash` that are not in `gone`. A negative `count` draws that
 /// many fields and allows repeats.
 fn draw_without(
-    on: &Reading<'_>,
+    on: &ReadContext<'_>,
     (hash, gone): (&Dictionary<'_>, &BTreeSet<Vec<u8>>),
     count: i64,
-    chance: &mut Chance,
+    chance: &mut SplitMix,
 ) -> Result<Vec<Element>, Stop> {
     let (wanted, expired) = (count.unsigned_abs(), gone.len() as u64);
     let is_left = |(field, _): &Element| !gone.contains(field);
@@ -167,7 +167,7 @@ fn draw_without(
 }
 
 /// HRANDFIELD key [count [WITHVALUES]].
-pub(crate) fn hrandfield(on: &Reading<'_>, args: Args<'_>) -> Outcome {
+pub(crate) fn hrandfield(on: &ReadContext<'_>, args: Args<'_>) -> Outcome {
     let count = args.get(2).map(number::parse_or_error).transpose()?;
     let with_values = match args.get(3) {
         None => false,
@@ -180,8 +180,8 @@ pub(crate) fn hrandfield(on: &Reading<'_>, args: Args<'_>) -> Outcome {
     };
     let hash = Dictionary::of(on.reader, &record)?;
     on.draw(count, hash.len())?;
-    let mut chance = Chance::new(on.random());
-    let gone = Gone::of(on, &record).all()?;
+    let mut chance = SplitMix::new(on.random());
+    let gone = ExpiredFields::of(on, &record).all()?;
     if !gone.is_empty() {
         let mut found = draw_without(on, (&hash, &gone), count.unwrap_or(1), &mut chance)?;
         return Ok(match count {

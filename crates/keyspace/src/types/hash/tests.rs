@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use quorate_api::Reply;
 
-use crate::testing::{Dice, Play, audit, play, show};
+use crate::testing::{Dice, TestKeyspace, audit, play, show};
 
 #[test]
 fn a_hash_is_created_changed_and_deleted_with_its_last_field() {
@@ -103,7 +103,7 @@ fn scan_and_random_fields_of_a_small_hash() {
 }
 
 /// The reply of HGETALL, by field.
-fn all(play: &mut Play, key: &str) -> BTreeMap<Vec<u8>, Vec<u8>> {
+fn all(play: &mut TestKeyspace, key: &str) -> BTreeMap<Vec<u8>, Vec<u8>> {
     let Reply::Map(pairs) = play.run(&format!("HGETALL {key}")) else { panic!("no map") };
     let bytes = |reply: &Reply| match reply {
         Reply::Bulk(bytes) => bytes.to_vec(),
@@ -119,7 +119,7 @@ fn all(play: &mut Play, key: &str) -> BTreeMap<Vec<u8>, Vec<u8>> {
 fn small_and_large_hashes_match_a_model() {
     for seed in 0..6 {
         println!("seed {seed}");
-        let (mut play, mut dice) = (Play::default(), Dice(seed));
+        let (mut play, mut dice) = (TestKeyspace::default(), Dice(seed));
         let mut model: BTreeMap<Vec<u8>, Vec<u8>> = BTreeMap::new();
         // From few fields to many and back, to test both forms and the change between them.
         for step in 0..1_500 {
@@ -144,8 +144,8 @@ fn small_and_large_hashes_match_a_model() {
 }
 
 /// Returns a test keyspace with a hash of `count` fields, which are stored in separate records.
-fn large(count: u32) -> Play {
-    let mut play = Play::default();
+fn large(count: u32) -> TestKeyspace {
+    let mut play = TestKeyspace::default();
     for number in 0..count {
         play.run(&format!("HSET h field:{number} {number}"));
     }
@@ -297,7 +297,7 @@ fn field_expiry_obeys_conditions_and_is_cleared_by_a_new_value() {
 
 #[test]
 fn housekeeping_removes_expired_fields_and_the_key_with_the_last_field() {
-    let mut play = Play::default();
+    let mut play = TestKeyspace::default();
     for number in 0..300 {
         play.run(&format!("HSET h f{number} v"));
         play.run(&format!("HPEXPIRE h {} FIELDS 1 f{number}", 1_000 + number));
@@ -326,14 +326,14 @@ fn housekeeping_removes_expired_fields_and_the_key_with_the_last_field() {
 
 #[test]
 fn a_field_that_has_expired_since_its_dump_is_not_restored() {
-    let mut play = Play::default();
+    let mut play = TestKeyspace::default();
     play.run("KV.RESTORE hash 0 replace absolute hash-times gone 1 1 kept 2 0");
     assert_eq!([play.say("HEXISTS hash gone"), play.say("HEXISTS hash kept")], ["0", "1"]);
 }
 
 #[test]
 fn fields_that_have_expired_are_never_drawn() {
-    let mut play = Play::in_format(3);
+    let mut play = TestKeyspace::in_format(3);
     for nth in 0..300 {
         play.say(&format!("HSET h kept{nth} v gone{} v", nth % 100));
     }

@@ -5,12 +5,12 @@ use std::ops::Range;
 
 use quorate_api::{Args, CommandId, Kind, Reply};
 
-use super::expiry::{self, Gone};
-use crate::context::applying::Applying;
+use super::expiry::{self, ExpiredFields};
+use crate::context::applying::WriteContext;
 use crate::context::expiry::Conditions;
 use crate::context::expiry::{Origin, Time, Unit, rounded_seconds};
 use crate::context::number;
-use crate::context::reading::Reading;
+use crate::context::reading::ReadContext;
 use crate::context::stop::{Outcome, Stop};
 use crate::store::event::Event;
 use crate::types::dictionary::Dictionary;
@@ -64,7 +64,7 @@ fn event_for(replies: &[Reply], outcome: i64, name: &'static str) -> Option<Even
 }
 
 /// The time at which fields are to expire. It may be in the past.
-pub(super) fn deadline(on: &Applying<'_>, time: Time<'_>) -> Result<u64, Stop> {
+pub(super) fn deadline(on: &WriteContext<'_>, time: Time<'_>) -> Result<u64, Stop> {
     if number::parse(time.text).is_some_and(|number| number < 0) {
         return Err(Reply::err("invalid expire time, must be >= 0").into());
     }
@@ -73,7 +73,7 @@ pub(super) fn deadline(on: &Applying<'_>, time: Time<'_>) -> Result<u64, Stop> {
 
 /// HEXPIRE, HPEXPIRE, HEXPIREAT, HPEXPIREAT key time [NX | XX | GT | LT] FIELDS numfields field
 /// [field ...].
-pub(crate) fn hexpire(on: &mut Applying<'_>, id: CommandId, args: Args<'_>) -> Outcome {
+pub(crate) fn hexpire(on: &mut WriteContext<'_>, id: CommandId, args: Args<'_>) -> Outcome {
     let (unit, origin) = match id {
         CommandId::Hpexpire => (Unit::Milliseconds, Origin::Timestamp),
         CommandId::Hexpireat => (Unit::Seconds, Origin::Epoch),
@@ -117,7 +117,7 @@ pub(crate) fn hexpire(on: &mut Applying<'_>, id: CommandId, args: Args<'_>) -> O
 }
 
 /// HPERSIST key FIELDS numfields field [field ...].
-pub(crate) fn hpersist(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
+pub(crate) fn hpersist(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
     let fields = fields(args, 2, NO_FIELDS)?;
     let mut hash = Editing::open(on, args.at(1), Kind::Hash)?;
     let mut replies = Vec::new();
@@ -137,12 +137,12 @@ pub(crate) fn hpersist(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
 }
 
 /// HTTL, HPTTL, HEXPIRETIME, HPEXPIRETIME key FIELDS numfields field [field ...].
-pub(crate) fn httl(on: &Reading<'_>, id: CommandId, args: Args<'_>) -> Outcome {
+pub(crate) fn httl(on: &ReadContext<'_>, id: CommandId, args: Args<'_>) -> Outcome {
     let fields = fields(args, 2, NO_FIELDS)?;
     let Some(record) = on.find_kind(args.at(1), Kind::Hash)? else {
         return Ok(Reply::Array(fields.map(|_| Reply::Int(NO_FIELD)).collect()));
     };
-    let (hash, gone) = (Dictionary::of(on.reader, &record)?, Gone::of(on, &record));
+    let (hash, gone) = (Dictionary::of(on.reader, &record)?, ExpiredFields::of(on, &record));
     let is_absolute = matches!(id, CommandId::Hexpiretime | CommandId::Hpexpiretime);
     let in_seconds = matches!(id, CommandId::Httl | CommandId::Hexpiretime);
     let mut replies = Vec::new();

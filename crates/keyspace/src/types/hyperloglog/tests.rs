@@ -1,6 +1,6 @@
 //! Tests that HyperLogLog estimates and encodings match the results of redis-server 7.0.15.
 
-use crate::testing::{Play, play};
+use crate::testing::{TestKeyspace, play};
 
 #[test]
 fn different_elements_are_counted_and_equal_ones_are_not() {
@@ -49,7 +49,7 @@ fn a_value_that_is_not_a_sketch_is_refused() {
 
 #[test]
 fn a_growing_sketch_becomes_dense_and_has_a_small_error() {
-    let mut play = Play::default();
+    let mut play = TestKeyspace::default();
     let mut seen = 0;
     for (until, estimate, is_dense) in
         [(100, 100, false), (1_000, 1_008, false), (2_000, 2_000, true), (20_000, 19_901, true)]
@@ -66,7 +66,7 @@ fn a_growing_sketch_becomes_dense_and_has_a_small_error() {
 
 #[test]
 fn a_sketch_that_is_named_repeatedly_is_merged_once() {
-    let mut play = Play::default();
+    let mut play = TestKeyspace::default();
     play.say("PFADD p a b c");
     let often = " p".repeat(200_000);
     assert_eq!(play.say(&format!("PFCOUNT{often}")), "3");

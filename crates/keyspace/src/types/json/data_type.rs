@@ -5,7 +5,7 @@ use quorate_json::Value;
 use quorate_rdb::{self as rdb, Piece};
 
 use super::work;
-use crate::context::applying::Applying;
+use crate::context::applying::WriteContext;
 use crate::context::stop::Stop;
 use crate::layout::record::Head;
 use crate::types::data_type::DataType;
@@ -30,7 +30,7 @@ pub(crate) const TYPE: DataType = DataType {
 };
 
 fn restore(
-    on: &mut Applying<'_>,
+    on: &mut WriteContext<'_>,
     Target { place, old, expire_ms }: Target<'_>,
     elements: Elements<'_>,
 ) -> Result<(), Stop> {

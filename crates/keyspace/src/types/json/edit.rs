@@ -10,14 +10,19 @@ use quorate_json::{Budget, Dialect, Document, Error, Path, PerMatch, PrintOption
 
 use super::replies::{count, missing_key, no_match};
 use super::{arguments, root, stored};
-use crate::context::applying::Applying;
+use crate::context::applying::WriteContext;
 use crate::context::number;
 use crate::context::stop::{Outcome, Stop, wrong_arity};
 
 /// The change to the key, and the reply.
 type Edited = Result<(Change, Reply), Stop>;
 
-pub(super) fn edit(on: &mut Applying<'_>, id: Id, args: Args<'_>, budget: &mut Budget) -> Outcome {
+pub(super) fn edit(
+    on: &mut WriteContext<'_>,
+    id: Id,
+    args: Args<'_>,
+    budget: &mut Budget,
+) -> Outcome {
     if id == Id::JsonArrpop {
         arguments::refuse_format(args, 2)?;
     }
@@ -147,7 +152,7 @@ fn trim(target: Target<'_>, args: Args<'_>, budget: &mut Budget) -> Edited {
     shape(outcome, target.path, "an array", &mut |length| Ok(count(length)))
 }
 
-fn pop(on: &Applying<'_>, target: Target<'_>, args: Args<'_>, budget: &mut Budget) -> Edited {
+fn pop(on: &WriteContext<'_>, target: Target<'_>, args: Args<'_>, budget: &mut Budget) -> Edited {
     let outcome = write::array_pop(target, arguments::index(args, 3)?.unwrap_or(-1), budget)?;
     // All elements share one size limit, because repeated matches multiply the reply.
     let mut options = PrintOptions::default();

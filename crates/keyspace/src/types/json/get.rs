@@ -6,11 +6,11 @@ use quorate_json::{Budget, Error, PrintOptions, read};
 
 use super::{arguments, root};
 use crate::context::budget::reply_too_large;
-use crate::context::reading::Reading;
+use crate::context::reading::ReadContext;
 use crate::context::stop::{Outcome, wrong_arity};
 
 /// JSON.GET key [INDENT indent] [NEWLINE newline] [SPACE space] [path ...].
-pub(super) fn get(on: &Reading<'_>, args: Args<'_>, budget: &mut Budget) -> Outcome {
+pub(super) fn get(on: &ReadContext<'_>, args: Args<'_>, budget: &mut Budget) -> Outcome {
     let mut options = compact(on);
     let mut paths = Vec::new();
     let mut path_bytes = 0;
@@ -40,7 +40,7 @@ pub(super) fn get(on: &Reading<'_>, args: Args<'_>, budget: &mut Budget) -> Outc
 }
 
 /// JSON.MGET key [key ...] path. A key without a document or without the path yields null.
-pub(super) fn mget(on: &Reading<'_>, args: Args<'_>, budget: &mut Budget) -> Outcome {
+pub(super) fn mget(on: &ReadContext<'_>, args: Args<'_>, budget: &mut Budget) -> Outcome {
     let paths = [arguments::path(args.get(args.len() - 1), budget)?];
     let mut replies = Vec::new();
     for key in args.iter_from(1).take(args.len() - 2) {
@@ -56,11 +56,11 @@ pub(super) fn mget(on: &Reading<'_>, args: Args<'_>, budget: &mut Budget) -> Out
     Ok(Reply::Array(replies))
 }
 
-fn compact(on: &Reading<'_>) -> PrintOptions<'static> {
+fn compact(on: &ReadContext<'_>) -> PrintOptions<'static> {
     PrintOptions { bytes_max: on.budgeted.reply_bytes(), ..PrintOptions::default() }
 }
 
-fn text_reply(on: &Reading<'_>, text: Result<Vec<u8>, Error>) -> Outcome {
+fn text_reply(on: &ReadContext<'_>, text: Result<Vec<u8>, Error>) -> Outcome {
     let text = match text {
         Err(Error::TextTooLarge(..TEXT_BYTES_MAX)) => return Err(reply_too_large().into()),
         text => text?,

@@ -11,7 +11,7 @@ use quorate_json::{Budget, Content, Dialect, Document, Number, Path, Value};
 
 use super::replies::{count, missing_key, missing_path, no_match};
 use super::{arguments, root};
-use crate::context::reading::Reading;
+use crate::context::reading::ReadContext;
 use crate::context::stop::{Outcome, Stop, wrong_arity};
 
 const HELP: [&str; 2] = [
@@ -20,7 +20,7 @@ const HELP: [&str; 2] = [
 ];
 
 /// JSON.DEBUG MEMORY key \[path\] | HELP.
-pub(super) fn debug(on: &Reading<'_>, args: Args<'_>, budget: &mut Budget) -> Outcome {
+pub(super) fn debug(on: &ReadContext<'_>, args: Args<'_>, budget: &mut Budget) -> Outcome {
     if args.at(1).eq_ignore_ascii_case(b"MEMORY") {
         inspect(on, Id::JsonDebug, args.inner(1), budget)
     } else if args.at(1).eq_ignore_ascii_case(b"HELP") {
@@ -30,7 +30,12 @@ pub(super) fn debug(on: &Reading<'_>, args: Args<'_>, budget: &mut Budget) -> Ou
     }
 }
 
-pub(super) fn inspect(on: &Reading<'_>, id: Id, args: Args<'_>, budget: &mut Budget) -> Outcome {
+pub(super) fn inspect(
+    on: &ReadContext<'_>,
+    id: Id,
+    args: Args<'_>,
+    budget: &mut Budget,
+) -> Outcome {
     let args_max = if id == Id::JsonArrindex { 6 } else { 3 };
     if !(2..=args_max).contains(&args.len()) {
         return Ok(wrong_arity(on.name));
@@ -82,7 +87,7 @@ fn mismatch(id: Id, path: &Path, found: Value<'_>) -> Stop {
 }
 
 struct Inspection<'a> {
-    on: &'a Reading<'a>,
+    on: &'a ReadContext<'a>,
     id: Id,
     /// The value that JSON.ARRINDEX searches for within `range`.
     wanted: Option<Document>,

@@ -9,9 +9,9 @@ use quorate_json::write::{self, Change, Condition, MemberOrder, Target};
 use quorate_json::{Budget, Document, Value};
 
 use super::{arguments, memory, root, stored};
-use crate::context::applying::Applying;
+use crate::context::applying::WriteContext;
 use crate::context::stop::{Outcome, Stop, wrong_arity};
-use crate::layout::record::{Brief, Record};
+use crate::layout::record::{Record, RecordSummary};
 
 /// The first cluster format with [`MemberOrder::Sequential`].
 const SEQUENTIAL_MERGE_FORMAT: u64 = 6;
@@ -23,7 +23,7 @@ enum Operation {
 }
 
 /// JSON.SET key path value [NX | XX].
-pub(super) fn set(on: &mut Applying<'_>, args: Args<'_>, budget: &mut Budget) -> Outcome {
+pub(super) fn set(on: &mut WriteContext<'_>, args: Args<'_>, budget: &mut Budget) -> Outcome {
     arguments::refuse_format(args, 4)?;
     let condition = match args.len() {
         4 => Condition::Always,
@@ -35,7 +35,7 @@ pub(super) fn set(on: &mut Applying<'_>, args: Args<'_>, budget: &mut Budget) ->
 }
 
 /// JSON.MERGE key path value.
-pub(super) fn merge(on: &mut Applying<'_>, args: Args<'_>, budget: &mut Budget) -> Outcome {
+pub(super) fn merge(on: &mut WriteContext<'_>, args: Args<'_>, budget: &mut Budget) -> Outcome {
     budget.charge_bytes(args.at(3).len())?;
     on.store.metered().keep_reply(memory::merge_bytes(args.at(3)))?;
     let order = if on.store.format() >= SEQUENTIAL_MERGE_FORMAT {
@@ -47,7 +47,7 @@ pub(super) fn merge(on: &mut Applying<'_>, args: Args<'_>, budget: &mut Budget) 
 }
 
 fn write_one(
-    on: &mut Applying<'_>,
+    on: &mut WriteContext<'_>,
     operation: Operation,
     event: &'static str,
     args: Args<'_>,
@@ -63,12 +63,12 @@ fn write_one(
 
 /// JSON.MSET key path value [key path value ...]. Each write sees the earlier ones, and nothing is
 /// stored until all of them have succeeded.
-pub(super) fn mset(on: &mut Applying<'_>, args: Args<'_>, budget: &mut Budget) -> Outcome {
+pub(super) fn mset(on: &mut WriteContext<'_>, args: Args<'_>, budget: &mut Budget) -> Outcome {
     if args.len() % 3 != 1 {
         return Ok(wrong_arity(on.name));
     }
     let size = |document: &Document| document.root().as_bytes().len();
-    let mut pending = BTreeMap::<&[u8], (Option<Brief>, Document)>::new();
+    let mut pending = BTreeMap::<&[u8], (Option<RecordSummary>, Document)>::new();
     let mut pending_bytes = 0;
     for at in (1..args.len()).step_by(3) {
         let key = args.at(at);

@@ -5,9 +5,9 @@ use quorate_engine::EngineError;
 use quorate_json::Value;
 use quorate_json::write::Change;
 
-use crate::context::applying::Applying;
+use crate::context::applying::WriteContext;
 use crate::context::stop::{Stop, wrong_type};
-use crate::layout::record::{Brief, Head, Record};
+use crate::layout::record::{Head, Record, RecordSummary};
 use crate::store::Elements;
 use crate::store::event::Event;
 
@@ -22,9 +22,9 @@ pub(crate) fn root<'a>(record: &'a Record<'_>) -> Result<Value<'a>, Stop> {
 
 /// Applies `change` to `key`, whose record is `old`, and emits `event`. The key keeps its TTL.
 pub(super) fn save(
-    on: &mut Applying<'_>,
+    on: &mut WriteContext<'_>,
     key: &[u8],
-    old: Option<&Brief>,
+    old: Option<&RecordSummary>,
     change: Change,
     event: &'static str,
 ) -> Result<(), EngineError> {
@@ -33,7 +33,7 @@ pub(super) fn save(
         (Change::None, _) | (Change::Delete, None) => return Ok(()),
         (Change::Delete, Some(old)) => on.store.remove(&place, old, Elements::Drop, on.revision)?,
         (Change::Store(document), _) => {
-            let expire_ms = old.and_then(Brief::expire_ms);
+            let expire_ms = old.and_then(RecordSummary::expire_ms);
             let head = Head { expire_ms, ..Head::new(Kind::Json, on.revision) };
             on.store.write_whole(&place, old, head, document.root().as_bytes())?;
         }

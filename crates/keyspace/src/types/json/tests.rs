@@ -6,7 +6,7 @@ use quorate_rdb::{Rebuild, document};
 
 use crate::context::budget::{Budget, reply_too_large};
 use crate::layout::revision::Moment;
-use crate::testing::{Play, play_on, show, words};
+use crate::testing::{TestKeyspace, play_on, show, words};
 use crate::{Keyspace, Read, Sizes};
 
 fn call(line: &str) -> (&'static quorate_api::Spec, OwnedArgs) {
@@ -15,8 +15,8 @@ fn call(line: &str) -> (&'static quorate_api::Spec, OwnedArgs) {
 }
 
 /// A keyspace in which `k` holds this document.
-fn with_document(text: &str) -> Play {
-    let mut play = Play::in_format(5);
+fn with_document(text: &str) -> TestKeyspace {
+    let mut play = TestKeyspace::in_format(5);
     assert_eq!(play.apply(&["JSON.SET", "k", "$", text].map(Vec::from)), Reply::Ok);
     play
 }
@@ -136,7 +136,7 @@ fn from_format_6_a_merge_appends_a_member_that_an_inner_match_has_deleted() {
     // The inner match deletes `b` and adds `a`. The outer match then adds `b` again.
     let patch = r#"{"b":null,"a":{"b":2}}"#;
     for (format, inner) in [(5, r#"{"b":2,"a":{"b":2}}"#), (6, r#"{"a":{"b":2},"b":2}"#)] {
-        let mut play = Play::in_format(format);
+        let mut play = TestKeyspace::in_format(format);
         play.apply(&["JSON.SET", "k", "$", r#"{"a":{"a":{"b":1}}}"#].map(Vec::from));
         assert_eq!(play.apply(&["JSON.MERGE", "k", "$..a", patch].map(Vec::from)), Reply::Ok);
         assert_eq!(play.run("JSON.GET k .a.a"), Reply::Bulk(inner.into()), "format {format}");
@@ -149,9 +149,9 @@ fn only_a_valid_document_is_restored_and_only_in_format_5() {
     let args = Rebuild::new(b"k", None).command(&piece).unwrap().unwrap();
     let mut words = Vec::from_iter(args.as_args().iter_from(0).map(Vec::from));
     let load = r#"KV.LOAD other 0 "" "" "\x09ReJSON-RL\x01\x02""#;
-    let mut old = Play::in_format(4);
+    let mut old = TestKeyspace::in_format(4);
     assert_eq!([old.apply(&words), old.run(load)], [Reply::syntax(), Reply::syntax()]);
-    let mut play = Play::in_format(5);
+    let mut play = TestKeyspace::in_format(5);
     assert_eq!([play.apply(&words), play.run(load)], [Reply::Ok, Reply::Ok]);
     words[5].pop();
     assert!(show(&play.apply(&words)).contains("invalid binary JSON"));
@@ -159,7 +159,7 @@ fn only_a_valid_document_is_restored_and_only_in_format_5() {
 }
 
 /// Returns the limit that interrupts `line` in a dry run.
-fn interruption(play: &mut Play, line: &str, limit: fn(&mut Keyspace)) -> Option<Deferral> {
+fn interruption(play: &mut TestKeyspace, line: &str, limit: fn(&mut Keyspace)) -> Option<Deferral> {
     let (spec, args) = call(line);
     play.keyspace.dry_run_here(|trial| {
         trial.begin(Moment { index: trial.applied() + 1, timestamp_ms: play.now_ms, seed: 0 });

@@ -5,8 +5,8 @@ use quorate_api::Reply;
 use quorate_engine::{Deferral, EngineError};
 use quorate_json::{Budget, Error};
 
-use crate::context::applying::Applying;
-use crate::context::reading::Reading;
+use crate::context::applying::WriteContext;
+use crate::context::reading::ReadContext;
 use crate::context::stop::Stop;
 
 /// This many units of a [`Budget`] count as one record. The ratio never affects a reply.
@@ -23,7 +23,7 @@ impl From<Error> for Stop {
 
 /// Runs `work` with the remaining budget of a read.
 pub(crate) fn in_read<T>(
-    on: &Reading<'_>,
+    on: &ReadContext<'_>,
     work: impl FnOnce(&mut Budget) -> Result<T, Stop>,
 ) -> Result<T, Stop> {
     let mut budget = budget_for(on.budgeted.records_left());
@@ -34,8 +34,8 @@ pub(crate) fn in_read<T>(
 
 /// Runs `work` with the remaining budget of a write.
 pub(crate) fn in_write<T>(
-    on: &mut Applying<'_>,
-    work: impl FnOnce(&mut Applying<'_>, &mut Budget) -> Result<T, Stop>,
+    on: &mut WriteContext<'_>,
+    work: impl FnOnce(&mut WriteContext<'_>, &mut Budget) -> Result<T, Stop>,
 ) -> Result<T, Stop> {
     let mut budget = budget_for(on.store.meter().records_left());
     let result = work(on, &mut budget);

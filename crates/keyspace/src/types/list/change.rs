@@ -9,7 +9,7 @@ use std::ops::{ControlFlow, Range};
 use quorate_api::{Args, CommandId as Id, Reply};
 
 use super::{Editing, End, negatable, place_of, range_of};
-use crate::context::applying::Applying;
+use crate::context::applying::WriteContext;
 use crate::context::number;
 use crate::context::patience::Patience;
 use crate::context::stop::{Outcome, Stop};
@@ -33,7 +33,7 @@ fn popped(end: End) -> Event {
 }
 
 /// LPUSH, RPUSH, LPUSHX, RPUSHX key element [element ...].
-pub(super) fn push(on: &mut Applying<'_>, id: Id, args: Args<'_>) -> Outcome {
+pub(super) fn push(on: &mut WriteContext<'_>, id: Id, args: Args<'_>) -> Outcome {
     let end = if matches!(id, Id::Lpush | Id::Lpushx) { End::Left } else { End::Right };
     let list = Editing::open(on, args.at(1))?;
     if list.len() == 0 && matches!(id, Id::Lpushx | Id::Rpushx) {
@@ -43,7 +43,7 @@ pub(super) fn push(on: &mut Applying<'_>, id: Id, args: Args<'_>) -> Outcome {
 }
 
 fn push_all(
-    on: &mut Applying<'_>,
+    on: &mut WriteContext<'_>,
     mut list: Editing<'_>,
     end: End,
     elements: impl Iterator<Item: AsRef<[u8]>>,
@@ -63,7 +63,7 @@ fn positive(text: &[u8]) -> Result<u64, Stop> {
 }
 
 fn take(
-    on: &mut Applying<'_>,
+    on: &mut WriteContext<'_>,
     list: &mut Editing<'_>,
     end: End,
     count: u64,
@@ -76,7 +76,7 @@ fn take(
 }
 
 /// LPOP, RPOP key [count].
-pub(super) fn pop(on: &mut Applying<'_>, id: Id, args: Args<'_>) -> Outcome {
+pub(super) fn pop(on: &mut WriteContext<'_>, id: Id, args: Args<'_>) -> Outcome {
     let end = if id == Id::Lpop { End::Left } else { End::Right };
     if args.len() > 3 {
         return Ok(crate::context::stop::wrong_arity(on.name));
@@ -95,7 +95,7 @@ pub(super) fn pop(on: &mut Applying<'_>, id: Id, args: Args<'_>) -> Outcome {
 }
 
 /// LSET key index element.
-pub(super) fn lset(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
+pub(super) fn lset(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
     let mut list = Editing::open(on, args.at(1))?;
     if list.len() == 0 {
         return Ok(Reply::err("no such key"));
@@ -112,7 +112,7 @@ pub(super) fn lset(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
 /// Returns the indexes of the `most` elements nearest to `end` that equal `wanted`, in ascending
 /// order.
 fn places(
-    on: &Applying<'_>,
+    on: &WriteContext<'_>,
     list: &Editing<'_>,
     end: End,
     wanted: &[u8],
@@ -139,7 +139,7 @@ fn runs(places: &[u64], count: u64) -> impl Iterator<Item = Range<u64>> {
 }
 
 /// LINSERT key BEFORE | AFTER pivot element.
-pub(super) fn linsert(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
+pub(super) fn linsert(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
     let is = |word: &str| args.at(2).eq_ignore_ascii_case(word.as_bytes());
     let behind = match (is("BEFORE"), is("AFTER")) {
         (true, _) => 0,
@@ -165,7 +165,7 @@ pub(super) fn linsert(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
 }
 
 /// LREM key count element: a negative count begins at the end, 0 means all.
-pub(super) fn lrem(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
+pub(super) fn lrem(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
     let is_new = on.store.format() >= LREM_FORMAT;
     let count = if is_new { negatable(args.at(2))? } else { number::parse_or_error(args.at(2))? };
     let end = if count < 0 { End::Right } else { End::Left };
@@ -175,7 +175,7 @@ pub(super) fn lrem(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
 
 /// Removes the `most` elements nearest to `end` that equal `wanted`, and returns their number.
 fn remove(
-    on: &mut Applying<'_>,
+    on: &mut WriteContext<'_>,
     key: &[u8],
     end: End,
     wanted: &[u8],
@@ -203,7 +203,7 @@ fn remove(
 }
 
 /// LTRIM key start stop.
-pub(super) fn ltrim(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
+pub(super) fn ltrim(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
     let (start, stop) = (number::parse_or_error(args.at(2))?, number::parse_or_error(args.at(3))?);
     let mut list = Editing::open(on, args.at(1))?;
     let (first, count) = range_of(start, stop, list.len());
@@ -217,7 +217,7 @@ pub(super) fn ltrim(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
 }
 
 /// LMOVE source destination LEFT | RIGHT LEFT | RIGHT, RPOPLPUSH source destination.
-pub(super) fn lmove(on: &mut Applying<'_>, id: Id, args: Args<'_>) -> Outcome {
+pub(super) fn lmove(on: &mut WriteContext<'_>, id: Id, args: Args<'_>) -> Outcome {
     let (from, to) = if matches!(id, Id::Lmove | Id::Blmove) {
         let end = |at| End::parse(args.at(at)).ok_or_else(Reply::syntax);
         (end(3)?, end(4)?)
@@ -249,7 +249,7 @@ pub(super) fn lmove(on: &mut Applying<'_>, id: Id, args: Args<'_>) -> Outcome {
 }
 
 /// BLPOP, BRPOP key [key ...] timeout.
-pub(super) fn bpop(on: &mut Applying<'_>, end: End, args: Args<'_>) -> Outcome {
+pub(super) fn bpop(on: &mut WriteContext<'_>, end: End, args: Args<'_>) -> Outcome {
     let keys = args.len() - 2;
     Patience::of_seconds(args.at(keys + 1))?;
     for key in args.iter_from(1).take(keys) {
@@ -264,7 +264,7 @@ pub(super) fn bpop(on: &mut Applying<'_>, end: End, args: Args<'_>) -> Outcome {
 
 /// BLMOVE source destination LEFT | RIGHT LEFT | RIGHT timeout, BRPOPLPUSH source destination
 /// timeout.
-pub(super) fn bmove(on: &mut Applying<'_>, id: Id, args: Args<'_>) -> Outcome {
+pub(super) fn bmove(on: &mut WriteContext<'_>, id: Id, args: Args<'_>) -> Outcome {
     if id == Id::Blmove && [3, 4].iter().any(|at| End::parse(args.at(*at)).is_none()) {
         return Err(Reply::syntax().into());
     }
@@ -273,18 +273,18 @@ pub(super) fn bmove(on: &mut Applying<'_>, id: Id, args: Args<'_>) -> Outcome {
 }
 
 /// BLMPOP timeout numkeys key [key ...] LEFT | RIGHT [COUNT count].
-pub(super) fn bmpop(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
+pub(super) fn bmpop(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
     let patience = Patience::of_seconds(args.at(1));
     // Errors in the other arguments are reported before an invalid timeout.
     if patience.is_err() {
-        Popping::parse(2, args)?;
+        PopArgs::parse(2, args)?;
     }
     patience?;
     lmpop(on, 2, args)
 }
 
 /// LIST.RETURN key LEFT | RIGHT element [element ...]: undoes a pop that no client received.
-pub(super) fn return_elements(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
+pub(super) fn return_elements(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
     let end = End::parse(args.at(2)).ok_or_else(Reply::syntax)?;
     with_former_expiry(on, args.at(1), |on| {
         let list = Editing::open(on, args.at(1))?;
@@ -294,7 +294,7 @@ pub(super) fn return_elements(on: &mut Applying<'_>, args: Args<'_>) -> Outcome 
 
 /// LIST.UNMOVE source destination LEFT | RIGHT LEFT | RIGHT element: undoes a move that no client
 /// received. Does nothing if another client has taken the element from the destination.
-pub(super) fn unmove(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
+pub(super) fn unmove(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
     let end = |at| End::parse(args.at(at)).ok_or_else(Reply::syntax);
     let (from, to) = (end(3)?, end(4)?);
     // Check the source's type first, so that an error leaves the element in the destination.
@@ -309,13 +309,13 @@ pub(super) fn unmove(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
 }
 
 /// The arguments of LMPOP.
-struct Popping {
+struct PopArgs {
     keys: usize,
     end: End,
     count: u64,
 }
 
-impl Popping {
+impl PopArgs {
     /// Parses the arguments from `first` on, which is the number of keys.
     fn parse(first: usize, args: Args<'_>) -> Result<Self, Stop> {
         let keys = number::parse(args.at(first)).and_then(|count| usize::try_from(count).ok());
@@ -342,8 +342,8 @@ impl Popping {
 }
 
 /// LMPOP numkeys key [key ...] LEFT | RIGHT [COUNT count]; `first` is the index of numkeys.
-pub(super) fn lmpop(on: &mut Applying<'_>, first: usize, args: Args<'_>) -> Outcome {
-    let Popping { keys, end, count } = Popping::parse(first, args)?;
+pub(super) fn lmpop(on: &mut WriteContext<'_>, first: usize, args: Args<'_>) -> Outcome {
+    let PopArgs { keys, end, count } = PopArgs::parse(first, args)?;
     for key in args.iter_from(first + 1).take(keys) {
         let mut list = Editing::open(on, key)?;
         if list.len() > 0 {

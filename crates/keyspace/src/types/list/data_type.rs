@@ -7,8 +7,8 @@ use quorate_engine::Reader;
 use quorate_rdb::{self as rdb, Fill, Piece};
 
 use super::{Editing, End, View};
-use crate::context::applying::Applying;
-use crate::context::reading::Reading;
+use crate::context::applying::WriteContext;
+use crate::context::reading::ReadContext;
 use crate::context::stop::{Outcome, Stop};
 use crate::layout::record::Record;
 use crate::types::data_type::{DataType, Read};
@@ -29,7 +29,7 @@ pub(crate) const TYPE: DataType = DataType {
     restore,
 };
 
-fn content(on: &Reading<'_>, record: &Record<'_>) -> Outcome {
+fn content(on: &ReadContext<'_>, record: &Record<'_>) -> Outcome {
     let list = View::of(on.reader, record)?;
     let mut elements = Vec::new();
     list.visit(0, list.len(), &mut |element| {
@@ -56,7 +56,11 @@ fn next_piece(
     Ok(Some(Piece::List(elements)))
 }
 
-fn restore(on: &mut Applying<'_>, target: Target<'_>, elements: Elements<'_>) -> Result<(), Stop> {
+fn restore(
+    on: &mut WriteContext<'_>,
+    target: Target<'_>,
+    elements: Elements<'_>,
+) -> Result<(), Stop> {
     let mut list = match target.old {
         Old::Replaced(old) => Editing::new(on, target.place, old),
         Old::Kept => Editing::open(on, target.place.key)?,

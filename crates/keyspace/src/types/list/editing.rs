@@ -9,10 +9,10 @@ use quorate_engine::EngineError;
 
 use super::End;
 use super::view::{self, Spread, View};
-use crate::context::applying::Applying;
+use crate::context::applying::WriteContext;
 use crate::context::stop::Stop;
-use crate::layout::record::{Brief, Head};
-use crate::store::Place;
+use crate::layout::record::{Head, RecordSummary};
+use crate::store::KeyLocation;
 use crate::store::event::Event;
 use crate::types::packed;
 use crate::types::returns::remove_emptied;
@@ -21,8 +21,8 @@ use crate::types::returns::remove_emptied;
 const MIDDLE: u64 = 1 << 63;
 
 pub(crate) struct Editing<'k> {
-    place: Place<'k>,
-    old: Option<Brief>,
+    place: KeyLocation<'k>,
+    old: Option<RecordSummary>,
     head: Head,
     form: Form,
     changed: bool,
@@ -36,7 +36,7 @@ enum Form {
 impl<'k> Editing<'k> {
     /// Opens the list at `key`. A missing key gives an empty list, and a key of another type gives
     /// the WRONGTYPE error.
-    pub(crate) fn open(on: &mut Applying<'_>, key: &'k [u8]) -> Result<Self, Stop> {
+    pub(crate) fn open(on: &mut WriteContext<'_>, key: &'k [u8]) -> Result<Self, Stop> {
         let place = on.place(key);
         let found = on.find_collection(&place, Kind::List, |record| {
             let payload = record.payload();
@@ -51,7 +51,11 @@ impl<'k> Editing<'k> {
     }
 
     /// An empty list that will replace `old`.
-    pub(crate) fn new(on: &Applying<'_>, place: Place<'k>, old: Option<Brief>) -> Self {
+    pub(crate) fn new(
+        on: &WriteContext<'_>,
+        place: KeyLocation<'k>,
+        old: Option<RecordSummary>,
+    ) -> Self {
         let head = Head::new(Kind::List, on.revision);
         let changed = old.is_some();
         Self { place, old, head, form: Form::Packed { bytes: Vec::new(), count: 0 }, changed }
@@ -71,7 +75,7 @@ impl<'k> Editing<'k> {
     }
 
     /// Returns a read-only view of the list.
-    pub(super) fn view<'a>(&'a self, on: &'a Applying<'_>) -> View<'a> {
+    pub(super) fn view<'a>(&'a self, on: &'a WriteContext<'_>) -> View<'a> {
         let form = match &self.form {
             Form::Packed { bytes, count } => view::Form::Packed { bytes, count: *count },
             Form::Spread(spread) => view::Form::Spread(*spread),
@@ -82,7 +86,7 @@ impl<'k> Editing<'k> {
     /// Adds an element at an end.
     pub(crate) fn push(
         &mut self,
-        on: &mut Applying<'_>,
+        on: &mut WriteContext<'_>,
         end: End,
         value: &[u8],
     ) -> Result<(), EngineError> {
@@ -111,7 +115,7 @@ impl<'k> Editing<'k> {
     /// Removes the element at an end.
     pub(super) fn pop(
         &mut self,
-        on: &mut Applying<'_>,
+        on: &mut WriteContext<'_>,
         end: End,
     ) -> Result<Option<Bytes>, EngineError> {
         let Some(last) = self.len().checked_sub(1) else { return Ok(None) };
@@ -122,7 +126,7 @@ impl<'k> Editing<'k> {
     }
 
     /// Removes the element at an end without reading it. The list must not be empty.
-    fn discard(&mut self, on: &mut Applying<'_>, end: End) -> Result<(), EngineError> {
+    fn discard(&mut self, on: &mut WriteContext<'_>, end: End) -> Result<(), EngineError> {
         let place = if end == End::Left { 0 } else { self.len() - 1 };
         self.changed = true;
         match &mut self.form {
@@ -148,7 +152,7 @@ impl<'k> Editing<'k> {
     /// Replaces one element.
     pub(super) fn set(
         &mut self,
-        on: &mut Applying<'_>,
+        on: &mut WriteContext<'_>,
         place: u64,
         value: &[u8],
     ) -> Result<(), EngineError> {
@@ -173,7 +177,7 @@ impl<'k> Editing<'k> {
     /// Keeps only `count` elements from `first` on.
     pub(super) fn keep(
         &mut self,
-        on: &mut Applying<'_>,
+        on: &mut WriteContext<'_>,
         first: u64,
         count: u64,
     ) -> Result<(), EngineError> {
@@ -198,7 +202,7 @@ impl<'k> Editing<'k> {
     /// this order puts them back.
     pub(super) fn lift(
         &mut self,
-        on: &mut Applying<'_>,
+        on: &mut WriteContext<'_>,
         end: End,
         count: u64,
     ) -> Result<Vec<Bytes>, EngineError> {
@@ -220,7 +224,7 @@ impl<'k> Editing<'k> {
     }
 
     /// Moves the elements to separate records, unless they are already stored that way.
-    fn make_spread(&mut self, on: &mut Applying<'_>) -> Result<&mut Spread, EngineError> {
+    fn make_spread(&mut self, on: &mut WriteContext<'_>) -> Result<&mut Spread, EngineError> {
         if let Form::Packed { bytes, count } = &self.form {
             // One command never creates two large collections, so its revision is a unique id for
             // this one.
@@ -238,20 +242,24 @@ impl<'k> Editing<'k> {
 
     /// Writes the key's record, if anything has changed, or deletes the key if the list is empty.
     /// The caller must emit the keyspace event.
-    pub(crate) fn close(self, on: &mut Applying<'_>) -> Result<(), EngineError> {
+    pub(crate) fn close(self, on: &mut WriteContext<'_>) -> Result<(), EngineError> {
         self.close_with(on, &[])
     }
 
     /// Like `close`, and emits `event` if anything has changed.
     #[inline]
-    pub(super) fn close_as(self, on: &mut Applying<'_>, event: Event) -> Result<(), EngineError> {
+    pub(super) fn close_as(
+        self,
+        on: &mut WriteContext<'_>,
+        event: Event,
+    ) -> Result<(), EngineError> {
         self.close_with(on, &[event])
     }
 
     /// Like `close`, and emits all `events` if anything has changed.
     pub(super) fn close_with(
         self,
-        on: &mut Applying<'_>,
+        on: &mut WriteContext<'_>,
         events: &[Event],
     ) -> Result<(), EngineError> {
         if !self.changed {

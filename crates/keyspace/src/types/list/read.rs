@@ -6,12 +6,12 @@ use quorate_api::{Args, Kind, Reply};
 
 use super::{End, View, negatable, place_of, range_of};
 use crate::context::number;
-use crate::context::reading::Reading;
+use crate::context::reading::ReadContext;
 use crate::context::stop::{Outcome, Stop};
 use crate::types::dictionary::reply;
 
 /// LLEN key.
-pub(super) fn llen(on: &Reading<'_>, args: Args<'_>) -> Outcome {
+pub(super) fn llen(on: &ReadContext<'_>, args: Args<'_>) -> Outcome {
     let record = on.find_kind(args.at(1), Kind::List)?;
     let count =
         record.map_or(Ok(0), |record| View::of(on.reader, &record).map(|list| list.len()))?;
@@ -19,7 +19,7 @@ pub(super) fn llen(on: &Reading<'_>, args: Args<'_>) -> Outcome {
 }
 
 /// LINDEX key index.
-pub(super) fn lindex(on: &Reading<'_>, args: Args<'_>) -> Outcome {
+pub(super) fn lindex(on: &ReadContext<'_>, args: Args<'_>) -> Outcome {
     let Some(record) = on.find_kind(args.at(1), Kind::List)? else { return Ok(Reply::Nil) };
     let index = number::parse_or_error(args.at(2))?;
     let list = View::of(on.reader, &record)?;
@@ -28,7 +28,7 @@ pub(super) fn lindex(on: &Reading<'_>, args: Args<'_>) -> Outcome {
 }
 
 /// LRANGE key start stop.
-pub(super) fn lrange(on: &Reading<'_>, args: Args<'_>) -> Outcome {
+pub(super) fn lrange(on: &ReadContext<'_>, args: Args<'_>) -> Outcome {
     let (start, stop) = (number::parse_or_error(args.at(2))?, number::parse_or_error(args.at(3))?);
     let mut elements = Vec::new();
     if let Some(record) = on.find_kind(args.at(1), Kind::List)? {
@@ -84,7 +84,7 @@ impl Options {
 }
 
 /// LPOS key element [RANK rank] [COUNT count] [MAXLEN len].
-pub(super) fn lpos(on: &Reading<'_>, args: Args<'_>) -> Outcome {
+pub(super) fn lpos(on: &ReadContext<'_>, args: Args<'_>) -> Outcome {
     let Options { rank, count, compared_max } = Options::parse(args)?;
     let skipped = usize::try_from(rank.unsigned_abs() - 1).unwrap_or(usize::MAX);
     let told = match count {

@@ -3,7 +3,7 @@
 
 use std::collections::VecDeque;
 
-use crate::testing::{Dice, Play, audit, play};
+use crate::testing::{Dice, TestKeyspace, audit, play};
 
 const WRONG_TYPE: &str = "(WrongType) Operation against a key holding the wrong kind of value";
 
@@ -115,7 +115,7 @@ fn lpos_searches_from_either_end() {
 }
 
 /// Runs one random command on both the list and its model, and compares the replies.
-fn step(play: &mut Play, model: &mut VecDeque<String>, dice: &mut Dice, grows: bool) {
+fn step(play: &mut TestKeyspace, model: &mut VecDeque<String>, dice: &mut Dice, grows: bool) {
     let value =
         "v".repeat(1 + usize::try_from(dice.below(20)).unwrap()) + &dice.below(9).to_string();
     let place = dice.below(model.len() as u64 + 1);
@@ -157,7 +157,7 @@ fn step(play: &mut Play, model: &mut VecDeque<String>, dice: &mut Dice, grows: b
 fn small_and_large_lists_match_a_model() {
     for seed in 0..4 {
         println!("seed {seed}");
-        let (mut play, mut dice) = (Play::default(), Dice(seed));
+        let (mut play, mut dice) = (TestKeyspace::default(), Dice(seed));
         let mut model = VecDeque::new();
         for number in 0..900 {
             step(&mut play, &mut model, &mut dice, number < 400);

@@ -7,9 +7,9 @@ use quorate_api::{Args, CommandId as Id, Kind, Reply};
 use quorate_engine::{EngineError, Reader};
 
 use super::change;
-use crate::context::applying::Applying;
+use crate::context::applying::WriteContext;
 use crate::context::number;
-use crate::context::reading::Reading;
+use crate::context::reading::ReadContext;
 use crate::context::stop::wrong_type;
 use crate::context::stop::{Outcome, Stop};
 use crate::layout::record::Record;
@@ -123,7 +123,7 @@ fn select(
 }
 
 /// SINTER, SUNION, SDIFF key [key ...].
-pub(super) fn read(on: &Reading<'_>, id: Id, args: Args<'_>) -> Outcome {
+pub(super) fn read(on: &ReadContext<'_>, id: Id, args: Args<'_>) -> Outcome {
     let find = |key| on.find_kind(key, Kind::Set);
     let records: Vec<_> = args.iter_from(1).map(find).collect::<Result<_, _>>()?;
     let members = gather(on.reader, &records, Operation::of(id), on.gather())?;
@@ -131,7 +131,7 @@ pub(super) fn read(on: &Reading<'_>, id: Id, args: Args<'_>) -> Outcome {
 }
 
 /// SINTERCARD numkeys key [key ...] [LIMIT limit].
-pub(super) fn sintercard(on: &Reading<'_>, args: Args<'_>) -> Outcome {
+pub(super) fn sintercard(on: &ReadContext<'_>, args: Args<'_>) -> Outcome {
     let count = number::parse(args.at(1)).and_then(|count| usize::try_from(count).ok());
     let Some(count @ 1..) = count else {
         return Ok(Reply::err("numkeys should be greater than 0"));
@@ -158,7 +158,7 @@ pub(super) fn sintercard(on: &Reading<'_>, args: Args<'_>) -> Outcome {
 }
 
 /// SINTERSTORE, SUNIONSTORE, SDIFFSTORE destination key [key ...].
-pub(super) fn store(on: &mut Applying<'_>, id: Id, args: Args<'_>) -> Outcome {
+pub(super) fn store(on: &mut WriteContext<'_>, id: Id, args: Args<'_>) -> Outcome {
     let mut records = Vec::new();
     for key in args.iter_from(2) {
         let place = on.place(key);

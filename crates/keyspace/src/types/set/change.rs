@@ -3,11 +3,11 @@
 use quorate_api::{Args, Kind, Reply};
 use quorate_engine::EngineError;
 
-use crate::context::applying::Applying;
+use crate::context::applying::WriteContext;
 use crate::context::number;
 use crate::context::stop::Outcome;
 use crate::context::stop::wrong_type;
-use crate::store::chance::Chance;
+use crate::store::chance::SplitMix;
 use crate::store::event::Event;
 use crate::types::editing::Editing;
 use crate::types::gathered::Gathered;
@@ -15,7 +15,7 @@ use crate::types::random;
 
 /// Adds a member; false when it already existed, which changes nothing.
 pub(crate) fn add(
-    on: &mut Applying<'_>,
+    on: &mut WriteContext<'_>,
     to: &mut Editing<'_>,
     member: &[u8],
 ) -> Result<bool, EngineError> {
@@ -29,7 +29,7 @@ pub(crate) fn add(
 
 /// Adds distinct members to an empty set.
 pub(super) fn fill(
-    on: &mut Applying<'_>,
+    on: &mut WriteContext<'_>,
     set: &mut Editing<'_>,
     members: &mut Gathered,
 ) -> Result<(), EngineError> {
@@ -40,7 +40,7 @@ pub(super) fn fill(
 }
 
 /// SADD key member [member ...].
-pub(super) fn sadd(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
+pub(super) fn sadd(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
     let mut set = Editing::open(on, args.at(1), Kind::Set)?;
     let mut added = 0;
     for (nth, member) in args.iter_from(2).enumerate() {
@@ -52,7 +52,7 @@ pub(super) fn sadd(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
 }
 
 /// SREM key member [member ...].
-pub(super) fn srem(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
+pub(super) fn srem(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
     let mut set = Editing::open(on, args.at(1), Kind::Set)?;
     let mut removed = 0;
     for (nth, member) in args.iter_from(2).enumerate() {
@@ -64,7 +64,7 @@ pub(super) fn srem(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
 }
 
 /// SMOVE source destination member.
-pub(super) fn smove(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
+pub(super) fn smove(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
     let (from, to, member) = (args.at(1), args.at(2), args.at(3));
     let mut source = Editing::open(on, from, Kind::Set)?;
     let place = on.place(to);
@@ -85,7 +85,7 @@ pub(super) fn smove(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
 }
 
 /// SPOP key [count].
-pub(super) fn spop(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
+pub(super) fn spop(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
     let count = match args.get(2) {
         None => None,
         Some(_) if args.len() > 3 => return Err(Reply::syntax().into()),
@@ -96,7 +96,7 @@ pub(super) fn spop(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
         }
     };
     let mut set = Editing::open(on, args.at(1), Kind::Set)?;
-    let mut chance = Chance::new(on.random());
+    let mut chance = SplitMix::new(on.random());
     let reply = if let Some(count) = count {
         let popped = random::different(&set.dictionary(on), count, &mut chance)?;
         let members = popped.iter().map(|(member, _)| pop(on, &mut set, member));
@@ -109,7 +109,11 @@ pub(super) fn spop(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
     Ok(reply)
 }
 
-fn pop(on: &mut Applying<'_>, set: &mut Editing<'_>, member: &[u8]) -> Result<Reply, EngineError> {
+fn pop(
+    on: &mut WriteContext<'_>,
+    set: &mut Editing<'_>,
+    member: &[u8],
+) -> Result<Reply, EngineError> {
     set.remove_found(on, member)?;
     Ok(on.copies.uncounted_reply(member))
 }

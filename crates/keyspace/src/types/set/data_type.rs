@@ -6,8 +6,8 @@ use quorate_api::Reply;
 use quorate_engine::Reader;
 use quorate_rdb::{self as rdb, Piece};
 
-use crate::context::applying::Applying;
-use crate::context::reading::Reading;
+use crate::context::applying::WriteContext;
+use crate::context::reading::ReadContext;
 use crate::context::stop::{Outcome, Stop};
 use crate::layout::record::{Encoding, Record};
 use crate::types::data_type::{DataType, Read};
@@ -32,7 +32,7 @@ pub(crate) const TYPE: DataType = DataType {
     restore,
 };
 
-fn content(on: &Reading<'_>, record: &Record<'_>) -> Outcome {
+fn content(on: &ReadContext<'_>, record: &Record<'_>) -> Outcome {
     let mut members = Vec::new();
     Dictionary::of(on.reader, record)?.visit(&mut |name, _| {
         members.push(on.copies.reply(name));
@@ -50,7 +50,11 @@ fn next_piece(
     Ok(Some(Piece::Set(all.into_iter().map(|it| it.name).collect())))
 }
 
-fn restore(on: &mut Applying<'_>, target: Target<'_>, elements: Elements<'_>) -> Result<(), Stop> {
+fn restore(
+    on: &mut WriteContext<'_>,
+    target: Target<'_>,
+    elements: Elements<'_>,
+) -> Result<(), Stop> {
     let mut set = target.edit(on, elements)?;
     for name in elements.args.iter_from(elements.first).step_by(2) {
         super::add(on, &mut set, name)?;

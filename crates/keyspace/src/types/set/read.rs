@@ -5,15 +5,15 @@ use std::ops::ControlFlow;
 use quorate_api::{Args, Kind, Reply};
 
 use crate::context::number;
-use crate::context::reading::Reading;
+use crate::context::reading::ReadContext;
 use crate::context::stop::Outcome;
-use crate::store::chance::Chance;
+use crate::store::chance::SplitMix;
 use crate::types::dictionary::Dictionary;
 use crate::types::random;
 use crate::types::scan;
 
 /// SMISMEMBER key member [member ...].
-pub(super) fn smismember(on: &Reading<'_>, args: Args<'_>) -> Outcome {
+pub(super) fn smismember(on: &ReadContext<'_>, args: Args<'_>) -> Outcome {
     let record = on.find_kind(args.at(1), Kind::Set)?;
     let set = record.as_ref().map(|record| Dictionary::of(on.reader, record)).transpose()?;
     let has = |member| {
@@ -24,7 +24,7 @@ pub(super) fn smismember(on: &Reading<'_>, args: Args<'_>) -> Outcome {
 }
 
 /// SISMEMBER key member.
-pub(super) fn sismember(on: &Reading<'_>, args: Args<'_>) -> Outcome {
+pub(super) fn sismember(on: &ReadContext<'_>, args: Args<'_>) -> Outcome {
     Ok(match smismember(on, args)? {
         Reply::Array(mut found) => found.pop().unwrap_or(Reply::Int(0)),
         other => other,
@@ -32,7 +32,7 @@ pub(super) fn sismember(on: &Reading<'_>, args: Args<'_>) -> Outcome {
 }
 
 /// SCARD key.
-pub(super) fn scard(on: &Reading<'_>, args: Args<'_>) -> Outcome {
+pub(super) fn scard(on: &ReadContext<'_>, args: Args<'_>) -> Outcome {
     let record = on.find_kind(args.at(1), Kind::Set)?;
     let count =
         record.map_or(Ok(0), |record| Dictionary::of(on.reader, &record).map(|set| set.len()));
@@ -40,7 +40,7 @@ pub(super) fn scard(on: &Reading<'_>, args: Args<'_>) -> Outcome {
 }
 
 /// SMEMBERS key.
-pub(super) fn smembers(on: &Reading<'_>, args: Args<'_>) -> Outcome {
+pub(super) fn smembers(on: &ReadContext<'_>, args: Args<'_>) -> Outcome {
     let mut members = Vec::new();
     if let Some(record) = on.find_kind(args.at(1), Kind::Set)? {
         Dictionary::of(on.reader, &record)?.visit(&mut |member, _| {
@@ -52,7 +52,7 @@ pub(super) fn smembers(on: &Reading<'_>, args: Args<'_>) -> Outcome {
 }
 
 /// SRANDMEMBER key [count].
-pub(super) fn srandmember(on: &Reading<'_>, args: Args<'_>) -> Outcome {
+pub(super) fn srandmember(on: &ReadContext<'_>, args: Args<'_>) -> Outcome {
     let count = args.get(2).map(number::parse_or_error).transpose()?;
     if args.len() > 3 {
         return Err(Reply::syntax().into());
@@ -62,7 +62,7 @@ pub(super) fn srandmember(on: &Reading<'_>, args: Args<'_>) -> Outcome {
     };
     let set = Dictionary::of(on.reader, &record)?;
     on.draw(count, set.len())?;
-    let mut chance = Chance::new(on.random());
+    let mut chance = SplitMix::new(on.random());
     let found = match count {
         None => {
             let member = random::one(&set, &mut chance)?;
@@ -75,6 +75,6 @@ pub(super) fn srandmember(on: &Reading<'_>, args: Args<'_>) -> Outcome {
 }
 
 /// SSCAN key cursor [MATCH pattern] [COUNT count].
-pub(super) fn sscan(on: &Reading<'_>, args: Args<'_>) -> Outcome {
+pub(super) fn sscan(on: &ReadContext<'_>, args: Args<'_>) -> Outcome {
     scan::elements(on, args, Kind::Set, &mut |member, _, found| found.push(on.copies.reply(member)))
 }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_api::{CommandId, OwnedArgs, Reply, command};
 
-use crate::testing::{Dice, Play, audit, play, show};
+use crate::testing::{Dice, TestKeyspace, audit, play, show};
 
 const WRONG_TYPE: &str = "(WrongType) Operation against a key holding the wrong kind of value";
 
@@ -43,7 +43,7 @@ fn a_set_has_each_member_once_and_is_deleted_with_the_last_member() {
 
 #[test]
 fn adding_an_existing_member_leaves_a_watched_set_unchanged() {
-    let mut play = Play::default();
+    let mut play = TestKeyspace::default();
     play.run("SADD s a");
     let before = play.say("REVISIONS s");
     assert_eq!(play.say("SADD s a"), "0");
@@ -85,7 +85,7 @@ fn sets_are_intersected_united_and_subtracted() {
 
 #[test]
 fn object_encoding_answers_as_redis_does() {
-    let mut play = Play::default();
+    let mut play = TestKeyspace::default();
     play.run("SADD s 1 2 3");
     assert_eq!(play.say("OBJECT ENCODING s"), "\"intset\"");
     play.run("SADD s text");
@@ -102,7 +102,7 @@ fn object_encoding_answers_as_redis_does() {
 fn small_and_large_sets_match_a_model() {
     for seed in 0..4 {
         println!("seed {seed}");
-        let (mut play, mut dice) = (Play::default(), Dice(seed));
+        let (mut play, mut dice) = (TestKeyspace::default(), Dice(seed));
         let mut model: BTreeSet<String> = BTreeSet::new();
         for step in 0..1_200 {
             let grows = step < 600;
@@ -137,13 +137,13 @@ fn small_and_large_sets_match_a_model() {
 
 #[test]
 fn a_long_member_is_not_repeated_beyond_the_size_of_a_reply() {
-    let mut play = Play::default();
+    let mut play = TestKeyspace::default();
     play.run(&format!("SADD set {}", "m".repeat(100_000)));
     assert!(play.say("SRANDMEMBER set -3000").contains("ask for fewer elements"));
 }
 
-fn with_members(count: usize) -> Play {
-    let mut play = Play::default();
+fn with_members(count: usize) -> TestKeyspace {
+    let mut play = TestKeyspace::default();
     let members: Vec<_> = (0..count).map(|n| format!("m{n}")).collect();
     play.run(&format!("SADD s {}", members.join(" ")));
     play
@@ -192,7 +192,7 @@ fn members_of_a_large_set_are_drawn_uniformly() {
 
 #[test]
 fn many_sets_of_any_size_are_subtracted() {
-    let mut play = Play::default();
+    let mut play = TestKeyspace::default();
     let members = |range: std::ops::Range<u32>| range.map(|n| n.to_string()).collect::<Vec<_>>();
     for (key, range) in
         [("a", 0..500), ("b", 1..3), ("c", 2..250), ("d", 251..900), ("e", 900..901)]

@@ -5,10 +5,10 @@ use quorate_api::{Args, CommandId as Id, Kind, Reply};
 
 use super::members::Members;
 use super::order::Direction;
-use super::request::{By, Preset, Request, Wanted};
+use super::request::{Preset, RangeKind, RangeRequest, Request};
 use super::score;
 use super::slice::{Member, Slice};
-use crate::context::applying::Applying;
+use crate::context::applying::WriteContext;
 use crate::context::number;
 use crate::context::patience::Patience;
 use crate::context::stop::wrong_type;
@@ -25,7 +25,7 @@ pub(super) fn length(count: usize) -> Reply {
 /// The options of ZADD.
 #[derive(Default)]
 #[expect(clippy::struct_excessive_bools, reason = "as many words as ZADD knows")]
-struct Adding {
+struct AddOptions {
     only_new: bool,
     only_old: bool,
     only_greater: bool,
@@ -46,7 +46,7 @@ enum Added {
     Refused,
 }
 
-impl Adding {
+impl AddOptions {
     /// Parses the options; also returns the argument with the first score.
     fn parse(args: Args<'_>, increments: bool) -> Result<(Self, usize), Stop> {
         let mut options = Self { increments, ..Self::default() };
@@ -84,7 +84,7 @@ impl Adding {
     /// Adds a member, or changes its score; returns the resulting score.
     fn add(
         &self,
-        on: &mut Applying<'_>,
+        on: &mut WriteContext<'_>,
         set: &mut Members<'_>,
         member: &[u8],
         mut score: f64,
@@ -118,8 +118,8 @@ impl Adding {
 
 /// ZADD key [NX | XX] [GT | LT] [CH] [INCR] score member [score member ...], ZINCRBY key increment
 /// member.
-pub(super) fn zadd(on: &mut Applying<'_>, id: Id, args: Args<'_>) -> Outcome {
-    let (options, at) = Adding::parse(args, id == Id::Zincrby)?;
+pub(super) fn zadd(on: &mut WriteContext<'_>, id: Id, args: Args<'_>) -> Outcome {
+    let (options, at) = AddOptions::parse(args, id == Id::Zincrby)?;
     // All scores are checked before anything is changed. One score needs no allocation.
     let first = score::parse_or_error(args.at(at))?;
     let others = args.iter_from(at + 2).step_by(2).map(score::parse_or_error);
@@ -135,21 +135,21 @@ pub(super) fn zadd(on: &mut Applying<'_>, id: Id, args: Args<'_>) -> Outcome {
     }
     set.close_as(on, if options.increments { "zincr" } else { "zadd" })?;
     Ok(match options {
-        Adding { increments: true, .. } => last,
-        Adding { counts_changed: true, .. } => Reply::Int(added + changed),
+        AddOptions { increments: true, .. } => last,
+        AddOptions { counts_changed: true, .. } => Reply::Int(added + changed),
         _ => Reply::Int(added),
     })
 }
 
 /// True if this ZADD or ZINCRBY is valid, and adds exactly one member to an empty set.
 pub(crate) fn adds_one(id: Id, args: Args<'_>) -> bool {
-    Adding::parse(args, id == Id::Zincrby).is_ok_and(|(options, at)| {
+    AddOptions::parse(args, id == Id::Zincrby).is_ok_and(|(options, at)| {
         !options.only_old && at + 2 == args.len() && score::parse(args.at(at)).is_some()
     })
 }
 
 /// ZREM key member [member ...].
-pub(super) fn zrem(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
+pub(super) fn zrem(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
     let mut set = Members::open(on, args.at(1))?;
     let mut removed = 0;
     for member in args.iter_from(2) {
@@ -163,20 +163,20 @@ pub(super) fn zrem(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
 }
 
 /// The range in the arguments of a ZREMRANGEBY* command.
-pub(super) fn range(by: By, args: Args<'_>) -> Result<Wanted<'_>, Stop> {
-    Wanted::parse(by, args.at(2), args.at(3))
+pub(super) fn range(by: RangeKind, args: Args<'_>) -> Result<RangeRequest<'_>, Stop> {
+    RangeRequest::parse(by, args.at(2), args.at(3))
 }
 
 /// ZREMRANGEBYRANK key start stop, ZREMRANGEBYSCORE and ZREMRANGEBYLEX key min max.
-pub(super) fn zremrange(on: &mut Applying<'_>, by: By, args: Args<'_>) -> Outcome {
+pub(super) fn zremrange(on: &mut WriteContext<'_>, by: RangeKind, args: Args<'_>) -> Outcome {
     let wanted = range(by, args)?;
     let mut set = Members::open(on, args.at(1))?;
     let slice = wanted.slice(&set.view(on), Direction::Up)?;
     let removed = set.take(on, &slice)?;
     let event = match by {
-        By::Rank => "zremrangebyrank",
-        By::Score => "zremrangebyscore",
-        By::Name => "zremrangebylex",
+        RangeKind::Rank => "zremrangebyrank",
+        RangeKind::Score => "zremrangebyscore",
+        RangeKind::Name => "zremrangebylex",
     };
     set.close_as(on, event)?;
     Ok(length(removed.len()))
@@ -189,7 +189,7 @@ pub(super) fn pairs(members: Vec<Member>) -> Reply {
 }
 
 fn pop(
-    on: &mut Applying<'_>,
+    on: &mut WriteContext<'_>,
     mut set: Members<'_>,
     direction: Direction,
     count: u64,
@@ -200,7 +200,7 @@ fn pop(
 }
 
 /// ZPOPMIN key [count], ZPOPMAX key [count].
-pub(super) fn zpop(on: &mut Applying<'_>, direction: Direction, args: Args<'_>) -> Outcome {
+pub(super) fn zpop(on: &mut WriteContext<'_>, direction: Direction, args: Args<'_>) -> Outcome {
     if args.len() > 3 {
         return Err(Reply::syntax().into());
     }
@@ -229,7 +229,7 @@ fn positive(text: &[u8], wrong: &'static str) -> Result<u64, Stop> {
 }
 
 /// BZPOPMIN, BZPOPMAX key [key ...] timeout.
-pub(super) fn bzpop(on: &mut Applying<'_>, direction: Direction, args: Args<'_>) -> Outcome {
+pub(super) fn bzpop(on: &mut WriteContext<'_>, direction: Direction, args: Args<'_>) -> Outcome {
     let keys = args.len() - 2;
     Patience::of_seconds(args.at(keys + 1))?;
     for key in args.iter_from(1).take(keys) {
@@ -245,24 +245,24 @@ pub(super) fn bzpop(on: &mut Applying<'_>, direction: Direction, args: Args<'_>)
 }
 
 /// BZMPOP timeout numkeys key [key ...] <MIN | MAX> [COUNT count].
-pub(super) fn bzmpop(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
+pub(super) fn bzmpop(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
     let patience = Patience::of_seconds(args.at(1));
     // Errors in the other arguments are reported before an invalid timeout.
     if patience.is_err() {
-        Popping::parse(2, args)?;
+        PopArgs::parse(2, args)?;
     }
     patience?;
     zmpop(on, 2, args)
 }
 
 /// The arguments of ZMPOP.
-struct Popping {
+struct PopArgs {
     keys: usize,
     direction: Direction,
     count: u64,
 }
 
-impl Popping {
+impl PopArgs {
     /// Parses the arguments from `first` on, which is the number of keys.
     fn parse(first: usize, args: Args<'_>) -> Result<Self, Stop> {
         let keys = positive(args.at(first), "numkeys should be greater than 0")?;
@@ -285,8 +285,8 @@ impl Popping {
 }
 
 /// ZMPOP numkeys key [key ...] <MIN | MAX> [COUNT count]; `first` is the index of numkeys.
-pub(super) fn zmpop(on: &mut Applying<'_>, first: usize, args: Args<'_>) -> Outcome {
-    let Popping { keys, direction, count } = Popping::parse(first, args)?;
+pub(super) fn zmpop(on: &mut WriteContext<'_>, first: usize, args: Args<'_>) -> Outcome {
+    let PopArgs { keys, direction, count } = PopArgs::parse(first, args)?;
     for key in args.iter_from(first + 1).take(keys) {
         let set = Members::open(on, key)?;
         if set.len() == 0 {
@@ -303,7 +303,12 @@ pub(super) fn zmpop(on: &mut Applying<'_>, first: usize, args: Args<'_>) -> Outc
 }
 
 /// Replaces whatever is at `key` by `members`, the result of `id`, and returns their number.
-pub(super) fn store(on: &mut Applying<'_>, id: Id, key: &[u8], mut members: Gathered) -> Outcome {
+pub(super) fn store(
+    on: &mut WriteContext<'_>,
+    id: Id,
+    key: &[u8],
+    mut members: Gathered,
+) -> Outcome {
     let mut set = Members::instead(on, key)?;
     set.fill(on, &mut members)?;
     set.close_result(on, id)?;
@@ -317,7 +322,7 @@ pub(super) fn source(args: Args<'_>) -> Result<Request<'_>, Stop> {
 }
 
 /// ZRANGESTORE dst src min max [BYSCORE | BYLEX] [REV] [LIMIT offset count].
-pub(super) fn zrangestore(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
+pub(super) fn zrangestore(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
     let request = source(args)?;
     let place = on.place(args.at(2));
     let mut members = on.gather();
@@ -335,7 +340,7 @@ pub(super) fn zrangestore(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
 /// Restores members into a sorted set. From argument `first` on, each member is followed by its
 /// encoded score, as in KV.RESTORE.
 pub(crate) fn restore(
-    on: &mut Applying<'_>,
+    on: &mut WriteContext<'_>,
     collection: Editing<'_>,
     args: Args<'_>,
     first: usize,

@@ -7,9 +7,9 @@ use quorate_api::{Args, CommandId as Id, Kind, Reply};
 use quorate_engine::{EngineError, Reader};
 
 use super::{change, score};
-use crate::context::applying::Applying;
+use crate::context::applying::WriteContext;
 use crate::context::number;
-use crate::context::reading::Reading;
+use crate::context::reading::ReadContext;
 use crate::context::stop::wrong_type;
 use crate::context::stop::{Outcome, Stop};
 use crate::layout::record::Record;
@@ -286,7 +286,7 @@ fn records<'r>(
 /// ZUNION, ZINTER numkeys key [key ...] [WEIGHTS weight [weight ...]]
 /// [AGGREGATE <SUM | MIN | MAX | COUNT>] [WITHSCORES], ZDIFF numkeys key [key ...] [WITHSCORES],
 /// ZINTERCARD numkeys key [key ...] [LIMIT limit].
-pub(super) fn read(on: &Reading<'_>, id: Id, args: Args<'_>) -> Option<Outcome> {
+pub(super) fn read(on: &ReadContext<'_>, id: Id, args: Args<'_>) -> Option<Outcome> {
     let command = Command::of(id).filter(|command| !command.stores)?;
     let answer = || {
         let at = command.numkeys();
@@ -311,7 +311,7 @@ pub(super) fn read(on: &Reading<'_>, id: Id, args: Args<'_>) -> Option<Outcome> 
 
 /// ZUNIONSTORE, ZINTERSTORE destination numkeys key [key ...] [WEIGHTS weight [weight ...]]
 /// [AGGREGATE <SUM | MIN | MAX | COUNT>], ZDIFFSTORE destination numkeys key [key ...].
-pub(super) fn write(on: &mut Applying<'_>, id: Id, args: Args<'_>) -> Option<Outcome> {
+pub(super) fn write(on: &mut WriteContext<'_>, id: Id, args: Args<'_>) -> Option<Outcome> {
     let command = Command::of(id).filter(|command| command.stores)?;
     let mut answer = || {
         let at = command.numkeys();

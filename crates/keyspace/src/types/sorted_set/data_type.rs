@@ -4,8 +4,8 @@ use quorate_engine::Reader;
 use quorate_rdb::{self as rdb, Field, Piece};
 
 use super::{change, order, read, score};
-use crate::context::applying::Applying;
-use crate::context::reading::Reading;
+use crate::context::applying::WriteContext;
+use crate::context::reading::ReadContext;
 use crate::context::stop::{Outcome, Stop};
 use crate::layout::record::{Encoding, Record};
 use crate::types::data_type::{DataType, Read};
@@ -28,7 +28,7 @@ pub(crate) const TYPE: DataType = DataType {
     restore,
 };
 
-fn content(on: &Reading<'_>, record: &Record<'_>) -> Outcome {
+fn content(on: &ReadContext<'_>, record: &Record<'_>) -> Outcome {
     on.budgeted.keep_all();
     read::content(&Dictionary::of(on.reader, record)?)
 }
@@ -43,7 +43,11 @@ fn next_piece(
     Ok(Some(Piece::Zset(all.collect::<Read<_>>()?)))
 }
 
-fn restore(on: &mut Applying<'_>, target: Target<'_>, elements: Elements<'_>) -> Result<(), Stop> {
+fn restore(
+    on: &mut WriteContext<'_>,
+    target: Target<'_>,
+    elements: Elements<'_>,
+) -> Result<(), Stop> {
     let set = target.edit(on, elements)?;
     change::restore(on, set, elements.args, elements.first).map(drop)
 }

@@ -9,7 +9,7 @@ use super::known_fences::KnownFences;
 use super::order::{
     Direction, END, Fence, Order, START, STRETCH_MAX, fence_key, member_key, place, place_in,
 };
-use crate::context::applying::Applying;
+use crate::context::applying::WriteContext;
 use crate::layout::space::damaged;
 use crate::types::dictionary::Spread;
 use crate::types::gathered::Gathered;
@@ -28,7 +28,7 @@ pub(crate) const FENCES_MAX: u32 = if cfg!(test) { 4 } else { 256 };
 
 /// Adds a member. `set` must already count it.
 pub(super) fn enter(
-    on: &mut Applying<'_>,
+    on: &mut WriteContext<'_>,
     (set, known): (&mut Spread, &mut KnownFences),
     score: f64,
     member: &[u8],
@@ -45,7 +45,7 @@ pub(super) fn enter(
 
 /// Adds one to the number of members after this fence, which was `count` until now.
 fn count_one_more(
-    on: &mut Applying<'_>,
+    on: &mut WriteContext<'_>,
     (set, known): (&mut Spread, &mut KnownFences),
     (fence, count): &Fence,
 ) -> Result<(), EngineError> {
@@ -70,7 +70,7 @@ fn count_one_more(
 /// Divides the stretches above level 0 at `place` that have too many fences, and adds levels until
 /// the top one has few enough.
 fn divide_above(
-    on: &mut Applying<'_>,
+    on: &mut WriteContext<'_>,
     (set, known): (&mut Spread, &mut KnownFences),
     place: &[u8],
 ) -> Result<(), EngineError> {
@@ -150,7 +150,7 @@ impl Stretches {
 /// This must not read anything that it has written. A [plan](crate::system::staging) can't do that,
 /// so the command would have to be applied as one long entry.
 pub(super) fn fill(
-    on: &mut Applying<'_>,
+    on: &mut WriteContext<'_>,
     (set, known): (&mut Spread, &mut KnownFences),
     members: &Gathered,
 ) -> Result<(), EngineError> {
@@ -185,7 +185,7 @@ pub(super) fn fill(
 
 /// Divides the stretch after `fence`, which has this many members, into two.
 fn cut(
-    on: &mut Applying<'_>,
+    on: &mut WriteContext<'_>,
     (set, known): (&mut Spread, &mut KnownFences),
     fence: &[u8],
     count: u64,
@@ -209,7 +209,7 @@ fn cut(
 
 /// Removes a member. `set` must no longer count it.
 pub(super) fn leave(
-    on: &mut Applying<'_>,
+    on: &mut WriteContext<'_>,
     (set, known): (&mut Spread, &mut KnownFences),
     score: f64,
     member: &[u8],
@@ -225,7 +225,7 @@ pub(super) fn leave(
 
 /// Subtracts one from the number of members after this fence, which was `count` until now.
 fn count_one_less(
-    on: &mut Applying<'_>,
+    on: &mut WriteContext<'_>,
     (set, known): (&mut Spread, &mut KnownFences),
     (fence, count): &Fence,
 ) -> Result<(), EngineError> {
@@ -259,7 +259,7 @@ fn count_one_less(
 
 /// Gives a member another score.
 pub(super) fn shift(
-    on: &mut Applying<'_>,
+    on: &mut WriteContext<'_>,
     (set, known): (&mut Spread, &mut KnownFences),
     [old, new]: [f64; 2],
     member: &[u8],

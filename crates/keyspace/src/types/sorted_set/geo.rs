@@ -11,13 +11,13 @@ use quorate_engine::EngineError;
 
 use self::point::Point;
 use super::{change, score};
-use crate::context::applying::Applying;
-use crate::context::reading::Reading;
+use crate::context::applying::WriteContext;
+use crate::context::reading::ReadContext;
 use crate::context::stop::Outcome;
 use crate::types::dictionary::Dictionary;
 
 /// Executes a geospatial write. Returns `None` for any other command.
-pub(crate) fn write(on: &mut Applying<'_>, id: Id, args: Args<'_>) -> Option<Outcome> {
+pub(crate) fn write(on: &mut WriteContext<'_>, id: Id, args: Args<'_>) -> Option<Outcome> {
     Some(match id {
         Id::Geoadd => geoadd(on, args),
         Id::Geosearchstore | Id::Georadius | Id::Georadiusbymember => search::store(on, id, args),
@@ -26,7 +26,7 @@ pub(crate) fn write(on: &mut Applying<'_>, id: Id, args: Args<'_>) -> Option<Out
 }
 
 /// Executes a geospatial read. Returns `None` for any other command.
-pub(crate) fn read(on: &Reading<'_>, id: Id, args: Args<'_>) -> Option<Outcome> {
+pub(crate) fn read(on: &ReadContext<'_>, id: Id, args: Args<'_>) -> Option<Outcome> {
     Some(match id {
         Id::Geodist => geodist(on, args),
         Id::Geohash => of_each(on, args, |point| {
@@ -55,7 +55,7 @@ fn distance(number: f64) -> Reply {
 
 /// GEOADD key [NX | XX] [CH] longitude latitude member [longitude latitude member ...]. It runs as
 /// a ZADD whose scores encode the coordinates.
-fn geoadd(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
+fn geoadd(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
     let is_option = |word: &&[u8]| ["NX", "XX", "CH"].iter().any(|name| is(word, name));
     let options = args.iter_from(2).take_while(is_option).count();
     let has = |name: &str| args.iter_from(2).take(options).any(|word| is(word, name));
@@ -77,7 +77,7 @@ fn is(word: &[u8], name: &str) -> bool {
 }
 
 /// GEODIST key member1 member2 [M | KM | FT | MI].
-fn geodist(on: &Reading<'_>, args: Args<'_>) -> Outcome {
+fn geodist(on: &ReadContext<'_>, args: Args<'_>) -> Outcome {
     if args.len() > 5 {
         return Ok(Reply::syntax());
     }
@@ -91,7 +91,7 @@ fn geodist(on: &Reading<'_>, args: Args<'_>) -> Outcome {
 }
 
 /// GEOHASH key [member [member ...]], GEOPOS with the same arguments.
-fn of_each(on: &Reading<'_>, args: Args<'_>, tell: fn(Option<Point>) -> Reply) -> Outcome {
+fn of_each(on: &ReadContext<'_>, args: Args<'_>, tell: fn(Option<Point>) -> Reply) -> Outcome {
     let record = on.find_kind(args.at(1), Kind::Zset)?;
     let set = record.as_ref().map(|record| Dictionary::of(on.reader, record)).transpose()?;
     let point = |member| set.as_ref().map_or(Ok(None), |set| locate(set, member));

@@ -12,7 +12,7 @@ use std::ops::{Bound, ControlFlow};
 use quorate_engine::EngineError;
 
 use super::order::{Direction, END, Fence, Order, START, fence_key};
-use crate::context::applying::Applying;
+use crate::context::applying::WriteContext;
 use crate::layout::space::{KeyBuf, damaged};
 use crate::types::dictionary::Spread;
 
@@ -42,7 +42,7 @@ impl KnownFences {
     /// Returns the last fence of `level` at or before the index position `place`.
     pub(super) fn fence_of(
         &mut self,
-        on: &Applying<'_>,
+        on: &WriteContext<'_>,
         set: &Spread,
         level: u8,
         place: &[u8],
@@ -67,7 +67,7 @@ impl KnownFences {
     /// Sets the count of the fence with this key.
     pub(super) fn put(
         &mut self,
-        on: &mut Applying<'_>,
+        on: &mut WriteContext<'_>,
         key: &KeyBuf,
         count: u64,
     ) -> Result<(), EngineError> {
@@ -79,7 +79,7 @@ impl KnownFences {
 
     pub(super) fn delete(
         &mut self,
-        on: &mut Applying<'_>,
+        on: &mut WriteContext<'_>,
         key: &KeyBuf,
     ) -> Result<(), EngineError> {
         if let Copied::Whole(all) = &mut self.copy {

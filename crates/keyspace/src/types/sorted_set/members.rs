@@ -6,7 +6,7 @@ use quorate_engine::EngineError;
 use super::known_fences::KnownFences;
 use super::slice::{Member, Slice};
 use super::{fences, score};
-use crate::context::applying::Applying;
+use crate::context::applying::WriteContext;
 use crate::context::stop::Stop;
 use crate::store::event::Event;
 use crate::types::dictionary::Dictionary;
@@ -22,7 +22,7 @@ pub(super) struct Members<'k> {
 impl<'k> Members<'k> {
     /// Opens the sorted set at `key`. A missing key gives an empty set, and a key of another type
     /// gives the WRONGTYPE error.
-    pub(super) fn open(on: &mut Applying<'_>, key: &'k [u8]) -> Result<Self, Stop> {
+    pub(super) fn open(on: &mut WriteContext<'_>, key: &'k [u8]) -> Result<Self, Stop> {
         Editing::open(on, key, Kind::Zset).map(Self::of)
     }
 
@@ -32,7 +32,7 @@ impl<'k> Members<'k> {
     }
 
     /// An empty sorted set that will replace whatever is at `key`.
-    pub(super) fn instead(on: &mut Applying<'_>, key: &'k [u8]) -> Result<Self, EngineError> {
+    pub(super) fn instead(on: &mut WriteContext<'_>, key: &'k [u8]) -> Result<Self, EngineError> {
         let place = on.place(key);
         let old = on.find_brief(&place)?;
         Ok(Self::of(Editing::new(on, place, old, Kind::Zset)))
@@ -49,14 +49,14 @@ impl<'k> Members<'k> {
     }
 
     /// Returns a read-only view of the members.
-    pub(super) fn view<'a>(&'a self, on: &'a Applying<'_>) -> Dictionary<'a> {
+    pub(super) fn view<'a>(&'a self, on: &'a WriteContext<'_>) -> Dictionary<'a> {
         self.all.dictionary(on)
     }
 
     /// The score of `member`.
     pub(super) fn score(
         &self,
-        on: &Applying<'_>,
+        on: &WriteContext<'_>,
         member: &[u8],
     ) -> Result<Option<f64>, EngineError> {
         self.view(on).get(member)?.map(|value| score::decode(&value)).transpose()
@@ -65,7 +65,7 @@ impl<'k> Members<'k> {
     /// Changes the score of `member`. `old` is its current score; `None` if the member is new.
     pub(super) fn put(
         &mut self,
-        on: &mut Applying<'_>,
+        on: &mut WriteContext<'_>,
         member: &[u8],
         old: Option<f64>,
         new: f64,
@@ -91,7 +91,7 @@ impl<'k> Members<'k> {
     /// Adds `members`, which have distinct names, to an empty set.
     pub(super) fn fill(
         &mut self,
-        on: &mut Applying<'_>,
+        on: &mut WriteContext<'_>,
         members: &mut Gathered,
     ) -> Result<(), EngineError> {
         if members.len() <= packed::ELEMENTS_MAX {
@@ -130,7 +130,7 @@ impl<'k> Members<'k> {
     }
 
     /// Moves the members to separate records.
-    fn spread(&mut self, on: &mut Applying<'_>) -> Result<(), EngineError> {
+    fn spread(&mut self, on: &mut WriteContext<'_>) -> Result<(), EngineError> {
         let Form::Packed { bytes, .. } = &self.all.form else { return Ok(()) };
         let bytes = bytes.clone();
         self.all.make_spread(on)?;
@@ -149,7 +149,7 @@ impl<'k> Members<'k> {
     /// Removes `member`, which must have this score.
     pub(super) fn remove(
         &mut self,
-        on: &mut Applying<'_>,
+        on: &mut WriteContext<'_>,
         member: &[u8],
         score: f64,
     ) -> Result<(), EngineError> {
@@ -163,7 +163,7 @@ impl<'k> Members<'k> {
     /// Removes the members of a slice and returns them.
     pub(super) fn take(
         &mut self,
-        on: &mut Applying<'_>,
+        on: &mut WriteContext<'_>,
         slice: &Slice,
     ) -> Result<Vec<Member>, EngineError> {
         let members = slice.members(&self.view(on))?;
@@ -179,13 +179,13 @@ impl<'k> Members<'k> {
     }
 
     /// Writes what has changed.
-    pub(super) fn close(self, on: &mut Applying<'_>) -> Result<(), EngineError> {
+    pub(super) fn close(self, on: &mut WriteContext<'_>) -> Result<(), EngineError> {
         self.all.close(on)
     }
 
     pub(super) fn close_as(
         self,
-        on: &mut Applying<'_>,
+        on: &mut WriteContext<'_>,
         name: &'static str,
     ) -> Result<(), EngineError> {
         self.all.close_as(on, Event::sorted_set(name))
@@ -193,7 +193,7 @@ impl<'k> Members<'k> {
 
     pub(super) fn close_result(
         self,
-        on: &mut Applying<'_>,
+        on: &mut WriteContext<'_>,
         id: CommandId,
     ) -> Result<(), EngineError> {
         self.all.close_result(on, id)

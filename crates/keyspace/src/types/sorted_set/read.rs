@@ -5,19 +5,19 @@ use quorate_api::{Args, CommandId as Id, Kind, Reply, double};
 use quorate_engine::EngineError;
 
 use super::order::{self, Direction};
-use super::request::{By, Preset, Request, Wanted};
+use super::request::{Preset, RangeKind, RangeRequest, Request};
 use super::slice::{self, Slice};
 use super::{change, score};
 use crate::context::number;
-use crate::context::reading::Reading;
+use crate::context::reading::ReadContext;
 use crate::context::stop::{Outcome, Stop, wrong_arity};
 use crate::layout::record::Record;
-use crate::store::chance::Chance;
+use crate::store::chance::SplitMix;
 use crate::types::dictionary::Dictionary;
 use crate::types::random;
 use crate::types::scan;
 
-fn find<'a>(on: &Reading<'a>, args: Args<'_>) -> Result<Option<Record<'a>>, Stop> {
+fn find<'a>(on: &ReadContext<'a>, args: Args<'_>) -> Result<Option<Record<'a>>, Stop> {
     on.find_kind(args.at(1), Kind::Zset)
 }
 
@@ -30,14 +30,14 @@ fn score_of(set: &Dictionary<'_>, member: &[u8]) -> Result<Option<f64>, EngineEr
 }
 
 /// ZSCORE key member.
-pub(super) fn zscore(on: &Reading<'_>, args: Args<'_>) -> Outcome {
+pub(super) fn zscore(on: &ReadContext<'_>, args: Args<'_>) -> Outcome {
     let Some(record) = find(on, args)? else { return Ok(Reply::Nil) };
     let score = score_of(&Dictionary::of(on.reader, &record)?, args.at(2))?;
     Ok(score.map_or(Reply::Nil, Reply::Double))
 }
 
 /// ZMSCORE key member [member ...].
-pub(super) fn zmscore(on: &Reading<'_>, args: Args<'_>) -> Outcome {
+pub(super) fn zmscore(on: &ReadContext<'_>, args: Args<'_>) -> Outcome {
     let record = find(on, args)?;
     let set = record.as_ref().map(|record| Dictionary::of(on.reader, record)).transpose()?;
     let score = |member| {
@@ -48,13 +48,13 @@ pub(super) fn zmscore(on: &Reading<'_>, args: Args<'_>) -> Outcome {
 }
 
 /// ZCARD key.
-pub(super) fn zcard(on: &Reading<'_>, args: Args<'_>) -> Outcome {
+pub(super) fn zcard(on: &ReadContext<'_>, args: Args<'_>) -> Outcome {
     let Some(record) = find(on, args)? else { return Ok(Reply::Int(0)) };
     Ok(int(Dictionary::of(on.reader, &record)?.len()))
 }
 
 /// ZRANK key member [WITHSCORE], ZREVRANK with the same arguments.
-pub(super) fn zrank(on: &Reading<'_>, direction: Direction, args: Args<'_>) -> Outcome {
+pub(super) fn zrank(on: &ReadContext<'_>, direction: Direction, args: Args<'_>) -> Outcome {
     let with_score = match args.get(3) {
         None => false,
         Some(_) if args.len() > 4 => return Ok(wrong_arity(on.name)),
@@ -74,8 +74,8 @@ pub(super) fn zrank(on: &Reading<'_>, direction: Direction, args: Args<'_>) -> O
 }
 
 /// ZCOUNT key min max, ZLEXCOUNT key min max.
-pub(super) fn zcount(on: &Reading<'_>, by: By, args: Args<'_>) -> Outcome {
-    let wanted = Wanted::parse(by, args.at(2), args.at(3))?;
+pub(super) fn zcount(on: &ReadContext<'_>, by: RangeKind, args: Args<'_>) -> Outcome {
+    let wanted = RangeRequest::parse(by, args.at(2), args.at(3))?;
     let Some(record) = find(on, args)? else { return Ok(Reply::Int(0)) };
     let set = Dictionary::of(on.reader, &record)?;
     let [from, to] = wanted.between(&set)?;
@@ -84,13 +84,13 @@ pub(super) fn zcount(on: &Reading<'_>, by: By, args: Args<'_>) -> Outcome {
 
 /// ZRANGE key start stop [BYSCORE | BYLEX] [REV] [LIMIT offset count] [WITHSCORES], and the
 /// commands whose names stand for some of its options.
-pub(super) fn zrange(on: &Reading<'_>, id: Id, args: Args<'_>) -> Outcome {
+pub(super) fn zrange(on: &ReadContext<'_>, id: Id, args: Args<'_>) -> Outcome {
     let (by, direction) = match id {
-        Id::Zrevrange => (Some(By::Rank), Some(Direction::Down)),
-        Id::Zrangebyscore => (Some(By::Score), Some(Direction::Up)),
-        Id::Zrevrangebyscore => (Some(By::Score), Some(Direction::Down)),
-        Id::Zrangebylex => (Some(By::Name), Some(Direction::Up)),
-        Id::Zrevrangebylex => (Some(By::Name), Some(Direction::Down)),
+        Id::Zrevrange => (Some(RangeKind::Rank), Some(Direction::Down)),
+        Id::Zrangebyscore => (Some(RangeKind::Score), Some(Direction::Up)),
+        Id::Zrevrangebyscore => (Some(RangeKind::Score), Some(Direction::Down)),
+        Id::Zrangebylex => (Some(RangeKind::Name), Some(Direction::Up)),
+        Id::Zrevrangebylex => (Some(RangeKind::Name), Some(Direction::Down)),
         _ => (None, None),
     };
     let request = Request::parse(args, Preset { at: 2, by, direction, may_have_scores: true })?;
@@ -110,7 +110,7 @@ pub(super) fn zrange(on: &Reading<'_>, id: Id, args: Args<'_>) -> Outcome {
 }
 
 /// ZSCAN key cursor [MATCH pattern] [COUNT count] [NOSCORES].
-pub(super) fn zscan(on: &Reading<'_>, args: Args<'_>) -> Outcome {
+pub(super) fn zscan(on: &ReadContext<'_>, args: Args<'_>) -> Outcome {
     let mut damage = None;
     let reply = scan::elements(on, args, Kind::Zset, &mut |member, value, found| {
         found.push(on.copies.reply(member));
@@ -124,7 +124,7 @@ pub(super) fn zscan(on: &Reading<'_>, args: Args<'_>) -> Outcome {
 }
 
 /// ZRANDMEMBER key [count [WITHSCORES]].
-pub(super) fn zrandmember(on: &Reading<'_>, args: Args<'_>) -> Outcome {
+pub(super) fn zrandmember(on: &ReadContext<'_>, args: Args<'_>) -> Outcome {
     let count = args.get(2).map(number::parse_or_error).transpose()?;
     let with_scores = match args.get(3) {
         None => false,
@@ -134,7 +134,7 @@ pub(super) fn zrandmember(on: &Reading<'_>, args: Args<'_>) -> Outcome {
     let Some(record) = find(on, args)? else {
         return Ok(if count.is_some() { Reply::Array(Vec::new()) } else { Reply::Nil });
     };
-    let (set, mut chance) = (Dictionary::of(on.reader, &record)?, Chance::new(on.random()));
+    let (set, mut chance) = (Dictionary::of(on.reader, &record)?, SplitMix::new(on.random()));
     on.draw(count, set.len())?;
     let found = match count {
         None => {

@@ -12,7 +12,7 @@ use crate::types::dictionary::Dictionary;
 
 /// How members are selected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum By {
+pub(super) enum RangeKind {
     /// By their ranks, counted from 0.
     Rank,
     Score,
@@ -61,7 +61,7 @@ impl Bound<'_> {
 
 /// The requested members.
 #[derive(Debug)]
-pub(super) enum Wanted<'a> {
+pub(super) enum RangeRequest<'a> {
     Ranks(i64, i64),
     /// A half-open range of scores, with both limits encoded by `score::ordered`.
     Scores([u64; 2]),
@@ -91,18 +91,18 @@ fn name_bound(text: &[u8], is_upper: bool) -> Option<Bound<'_>> {
     }
 }
 
-impl<'a> Wanted<'a> {
+impl<'a> RangeRequest<'a> {
     /// The range from `low` to `high`.
-    pub(super) fn parse(by: By, low: &'a [u8], high: &'a [u8]) -> Result<Self, Stop> {
+    pub(super) fn parse(by: RangeKind, low: &'a [u8], high: &'a [u8]) -> Result<Self, Stop> {
         let pair = |low: Option<_>, high: Option<_>| Some([low?, high?]);
         match by {
-            By::Rank => {
+            RangeKind::Rank => {
                 Ok(Self::Ranks(number::parse_or_error(low)?, number::parse_or_error(high)?))
             }
-            By::Score => pair(score_bound(low, false), score_bound(high, true))
+            RangeKind::Score => pair(score_bound(low, false), score_bound(high, true))
                 .map(Self::Scores)
                 .ok_or_else(|| Reply::err("min or max is not a float").into()),
-            By::Name => match (name_bound(low, false), name_bound(high, true)) {
+            RangeKind::Name => match (name_bound(low, false), name_bound(high, true)) {
                 (Some(low), Some(high)) => Ok(Self::Names([low, high])),
                 _ => Err(Reply::err("min or max not valid string range item").into()),
             },
@@ -158,7 +158,7 @@ impl<'a> Wanted<'a> {
 /// The arguments of one command.
 #[derive(Debug)]
 pub(super) struct Request<'a> {
-    wanted: Wanted<'a>,
+    wanted: RangeRequest<'a>,
     direction: Direction,
     offset: i64,
     limit: i64,
@@ -171,7 +171,7 @@ pub(super) struct Preset {
     /// The argument with the start of the range.
     pub(super) at: usize,
     /// How members are selected. With `None`, an option decides, and the default is by rank.
-    pub(super) by: Option<By>,
+    pub(super) by: Option<RangeKind>,
     /// The direction. With `None`, an option decides, and the default is ascending.
     pub(super) direction: Option<Direction>,
     /// Whether scores may be requested.
@@ -195,38 +195,38 @@ impl<'a> Request<'a> {
             } else if may_turn && direction.is_none() && is("REV") {
                 direction = Some(Direction::Down);
             } else if may_choose && by.is_none() && is("BYLEX") {
-                by = Some(By::Name);
+                by = Some(RangeKind::Name);
             } else if may_choose && by.is_none() && is("BYSCORE") {
-                by = Some(By::Score);
+                by = Some(RangeKind::Score);
             } else {
                 return Err(Reply::syntax().into());
             }
         }
-        let (by, direction) = (by.unwrap_or(By::Rank), direction.unwrap_or(Direction::Up));
-        if limit != -1 && by == By::Rank {
+        let (by, direction) = (by.unwrap_or(RangeKind::Rank), direction.unwrap_or(Direction::Up));
+        if limit != -1 && by == RangeKind::Rank {
             let text =
                 "syntax error, LIMIT is only supported in combination with either BYSCORE or BYLEX";
             return Err(Reply::err(text).into());
         }
-        if with_scores && by == By::Name {
+        if with_scores && by == RangeKind::Name {
             let text = "syntax error, WITHSCORES not supported in combination with BYLEX";
             return Err(Reply::err(text).into());
         }
         let (first, second) = (args.at(at), args.at(at + 1));
         // For descending scores, the highest limit comes first.
-        let (low, high) = if direction == Direction::Down && by != By::Rank {
+        let (low, high) = if direction == Direction::Down && by != RangeKind::Rank {
             (second, first)
         } else {
             (first, second)
         };
-        let wanted = Wanted::parse(by, low, high)?;
+        let wanted = RangeRequest::parse(by, low, high)?;
         Ok(Self { wanted, direction, offset, limit, with_scores })
     }
 
     /// The selected members of `set`.
     pub(super) fn slice(&self, set: &Dictionary<'_>) -> Result<Slice, EngineError> {
         let slice = self.wanted.slice(set, self.direction)?;
-        if matches!(self.wanted, Wanted::Ranks(..)) {
+        if matches!(self.wanted, RangeRequest::Ranks(..)) {
             return Ok(slice);
         }
         // A negative offset skips all members; a negative limit means no limit.

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use quorate_api::{Reply, double};
 
-use crate::testing::{Dice, Play, audit, play, show};
+use crate::testing::{Dice, TestKeyspace, audit, play, show};
 
 const NO_FLOAT: &str = "(Err) value is not a valid float";
 const NO_RANGE: &str = "(Err) min or max is not a float";
@@ -306,7 +306,7 @@ impl Model {
     }
 
     /// Compares the replies to some random queries with the model.
-    fn check(&self, play: &mut Play, dice: &mut Dice) {
+    fn check(&self, play: &mut TestKeyspace, dice: &mut Dice) {
         let all = self.sorted();
         assert_eq!(play.say("ZCARD z"), all.len().to_string());
         assert_eq!(play.say("ZRANGE z 0 -1 WITHSCORES"), Self::list(&all));
@@ -349,7 +349,7 @@ impl Model {
 /// Lets a sorted set grow to `members` members and shrink to nothing, with scores from `score`.
 fn live(seed: u64, members: u64, score: fn(&mut Dice) -> f64) {
     println!("seed {seed}");
-    let (mut play, mut dice, mut model) = (Play::default(), Dice(seed), Model::default());
+    let (mut play, mut dice, mut model) = (TestKeyspace::default(), Dice(seed), Model::default());
     for step in 0.. {
         let grows = step < members / 4;
         if !grows && model.0.is_empty() {
@@ -434,8 +434,8 @@ fn thousands_of_equal_scores_are_in_the_order_of_names() {
 }
 
 /// Returns a test keyspace with `count` members whose scores are their numbers.
-fn large(count: u32) -> Play {
-    let mut play = Play::default();
+fn large(count: u32) -> TestKeyspace {
+    let mut play = TestKeyspace::default();
     for hundred in 0..count.div_ceil(100) {
         let numbers = hundred * 100..count.min(hundred * 100 + 100);
         let pairs: Vec<_> = numbers.map(|number| format!("{number} member:{number}")).collect();
@@ -488,14 +488,14 @@ fn a_large_sorted_set_is_scanned_completely() {
 }
 
 /// The highest level of the fences of `z`.
-fn top_level(play: &Play) -> u8 {
+fn top_level(play: &TestKeyspace) -> u8 {
     let record = play.keyspace.record_in_memory(0, b"z").unwrap();
     crate::types::dictionary::Spread::decode(record.payload()).unwrap().top_level
 }
 
 #[test]
 fn ranks_stay_correct_while_fence_levels_are_added_and_stretches_are_removed() {
-    let (mut play, mut dice) = (Play::in_format(3), Dice(7));
+    let (mut play, mut dice) = (TestKeyspace::in_format(3), Dice(7));
     // Members are named after their scores, so that the model is a set of numbers.
     let (mut model, mut highest) = (BTreeMap::<u64, u64>::new(), 0);
     for round in 0..70 {
@@ -552,7 +552,7 @@ fn ranks_stay_correct_while_fence_levels_are_added_and_stretches_are_removed() {
 fn a_set_of_an_older_format_gets_its_levels_with_its_next_member_in_format_3() {
     let mut play = large(30_000);
     // This member is the second of its stretch, so that almost only fences are read.
-    let records_of_a_rank = |play: &mut Play| {
+    let records_of_a_rank = |play: &mut TestKeyspace| {
         let before = play.keyspace.spent().records;
         play.apply(&crate::testing::words("ZRANK z member:27649"));
         play.keyspace.spent().records - before
@@ -576,7 +576,7 @@ fn many_members_of_one_command_leave_the_same_fences_and_are_not_searched_for_on
     let pairs = (0..20_000).map(|_| format!("{} {}", dice.below(9_000), dice.below(15_000)));
     let pairs = Vec::from_iter(pairs);
     let [(together, little), (apart, much)] = [pairs.len(), 4].map(|at_a_time| {
-        let mut play = Play::in_format(3);
+        let mut play = TestKeyspace::in_format(3);
         // Both sets move their members to separate records at the same revision, so they get the
         // same object ID.
         play.run(&format!("ZADD z {}", pairs[..1_000].join(" ")));

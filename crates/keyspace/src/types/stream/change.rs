@@ -5,20 +5,20 @@ use quorate_api::{Args, Reply, stream_fields};
 use super::editing::Editing;
 use super::id::{Missing, StreamId};
 use super::trim::Trim;
-use crate::context::applying::Applying;
+use crate::context::applying::WriteContext;
 use crate::context::number;
 use crate::context::stop::{Outcome, Stop, wrong_arity};
 use crate::store::event::Event;
 
 /// Emits the keyspace event `name` for the stream at `key`.
 #[inline]
-pub(super) fn notify(on: &mut Applying<'_>, key: &[u8], name: &'static str) {
+pub(super) fn notify(on: &mut WriteContext<'_>, key: &[u8], name: &'static str) {
     on.store.notify(on.db, key, Event::stream(name));
 }
 
 /// The ID that XADD must assign to the new entry.
 #[derive(Clone, Copy, Debug)]
-enum Wanted {
+enum RequestedId {
     /// `*`: generate an ID from the timestamp of the log entry.
     Next,
     /// `ms-*`: the next sequence number in this millisecond.
@@ -27,7 +27,7 @@ enum Wanted {
     This(StreamId),
 }
 
-impl Wanted {
+impl RequestedId {
     fn parse(text: &[u8]) -> Result<Self, Stop> {
         if text == b"*" {
             return Ok(Self::Next);
@@ -65,7 +65,7 @@ pub(crate) fn adds_one(args: Args<'_>) -> bool {
 
 /// XADD key [NOMKSTREAM] [MAXLEN | MINID [= | ~] threshold [LIMIT count]] * | id field value [field
 /// value ...].
-pub(super) fn xadd(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
+pub(super) fn xadd(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
     let (mut trim, mut creates, mut at) = (Trim::in_format(on.store.format()), true, 2);
     let wanted = loop {
         if args.at(at) != b"*"
@@ -76,7 +76,7 @@ pub(super) fn xadd(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
             creates = false;
             at += 1;
         } else {
-            break Wanted::parse(args.at(at))?;
+            break RequestedId::parse(args.at(at))?;
         }
     };
     trim.check(false)?;
@@ -84,7 +84,7 @@ pub(super) fn xadd(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
     if fields.len() == 0 || !fields.len().is_multiple_of(2) {
         return Ok(wrong_arity(on.name));
     }
-    if matches!(wanted, Wanted::This(StreamId::MIN)) {
+    if matches!(wanted, RequestedId::This(StreamId::MIN)) {
         return Ok(Reply::err("The ID specified in XADD must be greater than 0-0"));
     }
     let mut stream = Editing::open(on, args.at(1))?;
@@ -115,7 +115,7 @@ pub(super) fn xadd(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
 }
 
 /// XTRIM key MAXLEN | MINID [= | ~] threshold [LIMIT count].
-pub(super) fn xtrim(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
+pub(super) fn xtrim(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
     let (mut trim, mut at) = (Trim::in_format(on.store.format()), 2);
     while at < args.len() {
         at = trim.take_option(args, at)?.ok_or_else(Reply::syntax)?;
@@ -131,7 +131,7 @@ pub(super) fn xtrim(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
 }
 
 /// XDEL key id [id ...].
-pub(super) fn xdel(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
+pub(super) fn xdel(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
     let mut stream = Editing::open(on, args.at(1))?;
     if !stream.exists() {
         return Ok(Reply::Int(0));
@@ -150,7 +150,7 @@ pub(super) fn xdel(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
 }
 
 /// XSETID key last-id [ENTRIESADDED entries-added] [MAXDELETEDID max-deleted-id].
-pub(super) fn xsetid(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
+pub(super) fn xsetid(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
     let id = StreamId::parse_strict(args.at(2), Missing::First)?;
     let (mut added, mut deleted) = (None, StreamId::MIN);
     let mut rest = args.iter_from(3);

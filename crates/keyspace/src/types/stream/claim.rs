@@ -8,8 +8,8 @@ use super::editing::Editing;
 use super::entry::Returned;
 use super::group::Pending;
 use super::id::{Missing, Range, StreamId};
-use super::sharing::Sharing;
-use crate::context::applying::Applying;
+use super::sharing::GroupEditor;
+use crate::context::applying::WriteContext;
 use crate::context::number;
 use crate::context::stop::{Outcome, Stop};
 
@@ -52,9 +52,9 @@ impl Claim {
 
     fn claim(
         &mut self,
-        on: &mut Applying<'_>,
+        on: &mut WriteContext<'_>,
         stream: &Editing<'_>,
-        sharing: &mut Sharing<'_>,
+        sharing: &mut GroupEditor<'_>,
         consumer: u32,
         id: StreamId,
     ) -> Result<Outcomes, EngineError> {
@@ -86,7 +86,7 @@ impl Claim {
 
 /// XCLAIM key group consumer min-idle-time id [id ...] [IDLE ms] [TIME unix-time-milliseconds]
 /// [RETRYCOUNT count] [FORCE] [JUSTID] [LASTID lastid].
-pub(super) fn xclaim(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
+pub(super) fn xclaim(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
     let stream = Editing::open(on, args.at(1))?;
     let Some(mut sharing) = group_of(on, &stream, args.at(2))? else {
         return Err(no_key_or_group(args.at(1), args.at(2), ""));
@@ -147,7 +147,7 @@ pub(super) fn xclaim(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
 }
 
 /// XAUTOCLAIM key group consumer min-idle-time start [COUNT count] [JUSTID].
-pub(super) fn xautoclaim(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
+pub(super) fn xautoclaim(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
     let mut claim = Claim {
         idle_ms: Claim::idle_ms(args.at(4), "XAUTOCLAIM")?,
         delivered_ms: on.now_ms,
@@ -179,7 +179,7 @@ pub(super) fn xautoclaim(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
     let (mut claimed, mut deleted) = (Vec::new(), Vec::new());
     let mut attempts = count.saturating_mul(ATTEMPTS);
     let group = sharing.group.number;
-    let all = |on: &Applying<'_>, sharing: &Sharing<'_>, first, count| {
+    let all = |on: &WriteContext<'_>, sharing: &GroupEditor<'_>, first, count| {
         sharing.groups(on).pending_in(group, Range::from(first), count, |_| true)
     };
     // Check only as many entries at a time as may still be claimed, so that few are checked

@@ -18,9 +18,9 @@ use quorate_engine::EngineError;
 use super::editing::Editing;
 use super::group::Pending;
 use super::id::{Range, StreamId};
-use super::sharing::{self, Sharing};
-use super::view::{Figures, Order, View};
-use crate::context::applying::Applying;
+use super::sharing::{self, GroupEditor};
+use super::view::{Order, StreamMetadata, View};
+use crate::context::applying::WriteContext;
 use crate::context::stop::Stop;
 use crate::layout::codec::Decoder;
 use crate::layout::copies::Copies;
@@ -83,7 +83,7 @@ impl<'a> Word<'a> {
 
 /// The words of a stream, after its type.
 pub(crate) fn content(stream: &View<'_>, copies: &Copies) -> Result<Reply, EngineError> {
-    let Figures { last, deleted, added, .. } = stream.figures;
+    let StreamMetadata { last, deleted, added, .. } = stream.figures;
     let first = [&last.to_bytes()[..], &deleted.to_bytes(), &added.to_be_bytes()].concat();
     let mut words = vec![Reply::Simple("stream".into()), Reply::Bulk(first.into())];
     for entry in stream.entries(Range::ALL, Order::Forwards, usize::MAX, copies)? {
@@ -122,7 +122,7 @@ pub(crate) fn are_valid(args: Args<'_>, first: usize) -> bool {
 
 /// Adds the words from `first` on to a stream.
 pub(crate) fn restore(
-    on: &mut Applying<'_>,
+    on: &mut WriteContext<'_>,
     mut stream: Editing<'_>,
     args: Args<'_>,
     first: usize,
@@ -137,7 +137,7 @@ pub(crate) fn restore(
     // Order matters: errors must be found before anything is written.
     let words = words.filter(|words| are_in_order(words, ids)).ok_or_else(Reply::syntax)?;
     let old_object = stream.object().map(|object| (stream.key(), object));
-    let mut group: Option<Sharing<'_>> = None;
+    let mut group: Option<GroupEditor<'_>> = None;
     let mut consumer = 0;
     for word in words {
         match (word, &mut group) {
@@ -145,8 +145,9 @@ pub(crate) fn restore(
             (Word::Group { last, read, name }, group) => {
                 group.take().map_or(Ok(()), |group| group.close(on))?;
                 let object = sharing::place(on, &mut stream)?;
-                let old = old_object.map_or(Ok(None), |of| Sharing::open(on, of, name))?;
-                let new = old.map_or_else(|| Sharing::create(on, object, name, last, read), Ok)?;
+                let old = old_object.map_or(Ok(None), |of| GroupEditor::open(on, of, name))?;
+                let new =
+                    old.map_or_else(|| GroupEditor::create(on, object, name, last, read), Ok)?;
                 let new = &mut group.insert(new).group;
                 (new.last, new.read) = (last, read);
             }

@@ -9,7 +9,7 @@ use quorate_rdb::{self as rdb, Fill, GroupPart, Piece};
 
 use super::group::{Consumer, Group};
 use super::id::{Range, StreamId};
-use super::view::{Figures, Order, View};
+use super::view::{Order, StreamMetadata, View};
 use crate::layout::space::damaged;
 
 /// The progress of reading a stream. It holds the names of the stream's groups, and of one group's
@@ -66,7 +66,7 @@ impl Cursor {
         let Next::Counters = self.next else { return Ok(None) };
         self.groups = stream.groups().map_or(Ok(Vec::new()), |groups| groups.all())?.into_iter();
         self.next = Next::Group;
-        let Figures { last, deleted, added, .. } = stream.figures;
+        let StreamMetadata { last, deleted, added, .. } = stream.figures;
         Ok(Some(Piece::Counters(rdb::Counters { last: id(last), deleted: id(deleted), added })))
     }
 

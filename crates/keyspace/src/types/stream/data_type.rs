@@ -3,8 +3,8 @@
 use quorate_rdb::{self as rdb};
 
 use super::{Editing, View, content, group};
-use crate::context::applying::Applying;
-use crate::context::reading::Reading;
+use crate::context::applying::WriteContext;
+use crate::context::reading::ReadContext;
 use crate::context::stop::{Outcome, Stop};
 use crate::layout::record::Record;
 use crate::types::data_type::DataType;
@@ -25,12 +25,16 @@ pub(crate) const TYPE: DataType = DataType {
     restore,
 };
 
-fn content(on: &Reading<'_>, record: &Record<'_>) -> Outcome {
+fn content(on: &ReadContext<'_>, record: &Record<'_>) -> Outcome {
     on.budgeted.keep_all();
     Ok(content::content(&View::of(on.reader, record)?, on.copies)?)
 }
 
-fn restore(on: &mut Applying<'_>, target: Target<'_>, elements: Elements<'_>) -> Result<(), Stop> {
+fn restore(
+    on: &mut WriteContext<'_>,
+    target: Target<'_>,
+    elements: Elements<'_>,
+) -> Result<(), Stop> {
     let mut stream = match target.old {
         Old::Replaced(old) => Editing::new(on, target.place, old),
         Old::Kept => Editing::open(on, target.place.key)?,

@@ -12,9 +12,9 @@ use super::group::Pending;
 use super::id::{Missing, Range, StreamId};
 use super::lag::Counting;
 use super::request::Request;
-use super::sharing::Sharing;
+use super::sharing::GroupEditor;
 use super::view::Order;
-use crate::context::applying::Applying;
+use crate::context::applying::WriteContext;
 use crate::context::number;
 use crate::context::stop::{Outcome, Stop};
 
@@ -34,16 +34,16 @@ pub(super) fn no_key_or_group(key: &[u8], group: &[u8], where_to: &str) -> Stop 
 
 /// The group of a stream that is being changed.
 pub(super) fn group_of<'a>(
-    on: &Applying<'_>,
+    on: &WriteContext<'_>,
     stream: &Editing<'a>,
     name: &'a [u8],
-) -> Result<Option<Sharing<'a>>, EngineError> {
-    stream.object().map_or(Ok(None), |object| Sharing::open(on, (stream.key(), object), name))
+) -> Result<Option<GroupEditor<'a>>, EngineError> {
+    stream.object().map_or(Ok(None), |object| GroupEditor::open(on, (stream.key(), object), name))
 }
 
 /// XREADGROUP GROUP group consumer [COUNT count] [BLOCK milliseconds] [CLAIM min-idle-time] [NOACK]
 /// STREAMS key [key ...] id [id ...].
-pub(super) fn xreadgroup(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
+pub(super) fn xreadgroup(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
     let is_new = on.store.format() >= OPTIONS_FORMAT;
     let request = Request::parse(args, on.name, true, is_new)?;
     let (group, consumer) = request.group.unwrap_or_default();
@@ -106,9 +106,9 @@ fn meaningless(id: char) -> Reply {
 /// and then new entries. Each comes with the time since its last delivery, and with the number of
 /// earlier deliveries.
 fn claim_and_deliver(
-    on: &mut Applying<'_>,
+    on: &mut WriteContext<'_>,
     stream: &Editing<'_>,
-    sharing: &mut Sharing<'_>,
+    sharing: &mut GroupEditor<'_>,
     consumer: u32,
     request: &Request<'_>,
     returned: &mut Returned,
@@ -142,9 +142,9 @@ fn claim_and_deliver(
 
 /// Delivers new entries of a group to a consumer.
 fn deliver(
-    on: &mut Applying<'_>,
+    on: &mut WriteContext<'_>,
     stream: &Editing<'_>,
-    sharing: &mut Sharing<'_>,
+    sharing: &mut GroupEditor<'_>,
     consumer: u32,
     request: &Request<'_>,
     returned: &mut Returned,
@@ -178,9 +178,9 @@ fn deliver(
 
 /// The pending entries of a consumer after an ID. Deleted entries have no fields.
 fn deliver_again(
-    on: &mut Applying<'_>,
+    on: &mut WriteContext<'_>,
     stream: &Editing<'_>,
-    sharing: &mut Sharing<'_>,
+    sharing: &mut GroupEditor<'_>,
     consumer: u32,
     (behind, count): (StreamId, usize),
     returned: &mut Returned,
@@ -207,7 +207,7 @@ fn deliver_again(
 /// STREAM.RETURN key first last count group consumer ACK | NOACK: undoes a read of new entries that
 /// no client received. Does nothing if that could deliver an entry twice: if the group has read
 /// later entries, or if one of the entries was claimed, read again or acknowledged.
-pub(super) fn return_entries(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
+pub(super) fn return_entries(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
     let range = Range::parse(args.at(2), args.at(3))?;
     let entries = number::parse_or_error(args.at(4))?.unsigned_abs();
     let mut stream = Editing::open(on, args.at(1))?;
@@ -235,7 +235,7 @@ pub(super) fn return_entries(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
 }
 
 /// XACK key group id [id ...].
-pub(super) fn xack(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
+pub(super) fn xack(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
     let stream = Editing::open(on, args.at(1))?;
     let Some(mut sharing) = group_of(on, &stream, args.at(2))? else { return Ok(Reply::Int(0)) };
     let ids = args.iter_from(3).map(|id| StreamId::parse_strict(id, Missing::First));

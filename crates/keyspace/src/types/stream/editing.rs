@@ -8,20 +8,20 @@ use quorate_engine::EngineError;
 
 use super::group::Groups;
 use super::id::{Range, StreamId};
-use super::view::{self, FIGURES_BYTES, Figures, Order, View, decode};
-use crate::context::applying::Applying;
+use super::view::{self, FIGURES_BYTES, Order, StreamMetadata, View, decode};
+use crate::context::applying::WriteContext;
 use crate::context::stop::Stop;
 use crate::layout::codec::Decoder;
-use crate::layout::record::{Brief, Head};
+use crate::layout::record::{Head, RecordSummary};
 use crate::layout::space::damaged;
-use crate::store::Place;
+use crate::store::KeyLocation;
 use crate::types::packed;
 
 pub(crate) struct Editing<'k> {
-    place: Place<'k>,
-    old: Option<Brief>,
+    place: KeyLocation<'k>,
+    old: Option<RecordSummary>,
     head: Head,
-    pub(super) figures: Figures,
+    pub(super) figures: StreamMetadata,
     form: Form,
     changed: bool,
 }
@@ -34,7 +34,7 @@ enum Form {
 impl<'k> Editing<'k> {
     /// Opens the stream at `key`. A missing key gives an empty stream, and a key of another type
     /// gives the WRONGTYPE error.
-    pub(crate) fn open(on: &mut Applying<'_>, key: &'k [u8]) -> Result<Self, Stop> {
+    pub(crate) fn open(on: &mut WriteContext<'_>, key: &'k [u8]) -> Result<Self, Stop> {
         let place = on.place(key);
         let mut bytes = on.store.take_elements();
         let found = on.find_collection(&place, Kind::Stream, |record| {
@@ -59,9 +59,13 @@ impl<'k> Editing<'k> {
     }
 
     /// An empty stream that will replace `old`.
-    pub(crate) fn new(on: &Applying<'_>, place: Place<'k>, old: Option<Brief>) -> Self {
+    pub(crate) fn new(
+        on: &WriteContext<'_>,
+        place: KeyLocation<'k>,
+        old: Option<RecordSummary>,
+    ) -> Self {
         let head = Head::new(Kind::Stream, on.revision);
-        let (figures, form) = (Figures::default(), Form::Packed(Vec::new()));
+        let (figures, form) = (StreamMetadata::default(), Form::Packed(Vec::new()));
         Self { place, old, head, figures, form, changed: false }
     }
 
@@ -90,13 +94,13 @@ impl<'k> Editing<'k> {
     }
 
     /// Marks the stream as changed, and returns its metadata for editing.
-    pub(super) fn change(&mut self) -> &mut Figures {
+    pub(super) fn change(&mut self) -> &mut StreamMetadata {
         self.changed = true;
         &mut self.figures
     }
 
     /// Returns a read-only view of the stream.
-    pub(super) fn view<'a>(&'a self, on: &'a Applying<'_>) -> View<'a> {
+    pub(super) fn view<'a>(&'a self, on: &'a WriteContext<'_>) -> View<'a> {
         let form = match &self.form {
             Form::Packed(entries) => view::Form::Packed(entries),
             Form::Spread(object) => view::Form::Spread(*object),
@@ -107,7 +111,7 @@ impl<'k> Editing<'k> {
     /// Adds an entry at the end.
     pub(super) fn append(
         &mut self,
-        on: &mut Applying<'_>,
+        on: &mut WriteContext<'_>,
         id: StreamId,
         fields: &[u8],
     ) -> Result<(), EngineError> {
@@ -136,7 +140,7 @@ impl<'k> Editing<'k> {
     /// As [`Editing::remove`], but also updates the stream's highest deleted ID.
     pub(super) fn delete(
         &mut self,
-        on: &mut Applying<'_>,
+        on: &mut WriteContext<'_>,
         id: StreamId,
     ) -> Result<bool, EngineError> {
         let was_there = self.remove(on, id)?;
@@ -149,7 +153,7 @@ impl<'k> Editing<'k> {
     /// Removes the entry with this ID; false when there is none.
     pub(super) fn remove(
         &mut self,
-        on: &mut Applying<'_>,
+        on: &mut WriteContext<'_>,
         id: StreamId,
     ) -> Result<bool, EngineError> {
         match &mut self.form {
@@ -176,7 +180,7 @@ impl<'k> Editing<'k> {
     /// Removes the first `count` entries.
     pub(super) fn remove_first(
         &mut self,
-        on: &mut Applying<'_>,
+        on: &mut WriteContext<'_>,
         count: u64,
     ) -> Result<(), EngineError> {
         if count == 0 {
@@ -185,7 +189,7 @@ impl<'k> Editing<'k> {
         if count >= self.figures.count && self.is_replaceable(on)? {
             // All entries are removed at once, and housekeeping removes their records later.
             self.form = Form::Packed(Vec::new());
-            *self.change() = Figures { count: 0, first: StreamId::MIN, ..self.figures };
+            *self.change() = StreamMetadata { count: 0, first: StreamId::MIN, ..self.figures };
             return Ok(());
         }
         let mut removed = Vec::new();
@@ -212,8 +216,8 @@ impl<'k> Editing<'k> {
 
     /// True when all of the stream's records can be left to housekeeping: there are only entries,
     /// and they existed before this command.
-    fn is_replaceable(&self, on: &Applying<'_>) -> Result<bool, EngineError> {
-        let before = self.old.as_ref().and_then(Brief::object);
+    fn is_replaceable(&self, on: &WriteContext<'_>) -> Result<bool, EngineError> {
+        let before = self.old.as_ref().and_then(RecordSummary::object);
         match self.object() {
             Some(object) if before == Some(object) => {
                 Groups { reader: on.store.engine(), object }.are_none()
@@ -223,7 +227,7 @@ impl<'k> Editing<'k> {
     }
 
     /// Updates `figures.first` to the stream's first entry, which must be in `range`.
-    fn find_first(&mut self, on: &Applying<'_>, range: Range) -> Result<(), EngineError> {
+    fn find_first(&mut self, on: &WriteContext<'_>, range: Range) -> Result<(), EngineError> {
         let mut first = StreamId::MIN;
         self.view(on).visit(range, Order::Forwards, &mut |id, _| {
             first = id;
@@ -235,7 +239,7 @@ impl<'k> Editing<'k> {
 
     /// Moves the entries to separate records, unless they are already stored that way. Returns the
     /// object ID.
-    pub(super) fn make_spread(&mut self, on: &mut Applying<'_>) -> Result<u64, EngineError> {
+    pub(super) fn make_spread(&mut self, on: &mut WriteContext<'_>) -> Result<u64, EngineError> {
         let entries = match &self.form {
             Form::Packed(entries) => entries,
             Form::Spread(object) => return Ok(*object),
@@ -254,13 +258,13 @@ impl<'k> Editing<'k> {
     }
 
     /// Writes the key's record, if anything has changed. A stream without entries still exists.
-    pub(crate) fn close(self, on: &mut Applying<'_>) -> Result<(), EngineError> {
+    pub(crate) fn close(self, on: &mut WriteContext<'_>) -> Result<(), EngineError> {
         if !self.changed {
             return Ok(());
         }
         let Self { place, old, head, figures, form, .. } = self;
         let head = Head { revision: on.revision, ..head };
-        let Figures { count, first, last, deleted, added } = figures;
+        let StreamMetadata { count, first, last, deleted, added } = figures;
         let put_figures = |out: &mut Vec<u8>| {
             out.extend_from_slice(&last.to_bytes());
             out.extend_from_slice(&deleted.to_bytes());

@@ -6,8 +6,8 @@ use quorate_api::{Reply, stream_fields};
 use quorate_engine::EngineError;
 
 use super::id::StreamId;
-use crate::context::applying::Applying;
-use crate::context::reading::Reading;
+use crate::context::applying::WriteContext;
+use crate::context::reading::ReadContext;
 use crate::layout::copies::{Copies, ELEMENT_BYTES};
 use crate::layout::space::damaged;
 
@@ -36,7 +36,7 @@ impl Entry {
     }
 
     /// Builds the entry's reply for a read, and charges it to the read's budget.
-    pub(super) fn read(&self, on: &Reading<'_>) -> Result<Reply, EngineError> {
+    pub(super) fn read(&self, on: &ReadContext<'_>) -> Result<Reply, EngineError> {
         let (reply, count) = self.reply(on.copies)?;
         if count >= ELEMENTS_PER_RECORD {
             on.budgeted.spend_bytes((count / ELEMENTS_PER_RECORD) as u64, 0)?;
@@ -47,7 +47,7 @@ impl Entry {
 }
 
 /// Builds the reply of a read from `entries`.
-pub(super) fn replies(on: &Reading<'_>, entries: &[Entry]) -> Result<Reply, EngineError> {
+pub(super) fn replies(on: &ReadContext<'_>, entries: &[Entry]) -> Result<Reply, EngineError> {
     let mut replies = Vec::with_capacity(entries.len());
     for entry in entries {
         replies.push(entry.read(on)?);
@@ -63,12 +63,16 @@ impl Returned {
     /// True when the write must leave further stream entries to the next call. The limit is checked
     /// here because the number of fields can't be bounded before the command is proposed, and every
     /// member builds the reply.
-    pub(super) fn is_enough(&self, on: &Applying<'_>) -> bool {
+    pub(super) fn is_enough(&self, on: &WriteContext<'_>) -> bool {
         self.0 >= RETURNED_MAX && on.store.format() >= RETURNED_MAX_FORMAT
     }
 
     /// Builds the reply for `entry`, and counts its fields against the write's limits.
-    pub(super) fn add(&mut self, on: &Applying<'_>, entry: &Entry) -> Result<Reply, EngineError> {
+    pub(super) fn add(
+        &mut self,
+        on: &WriteContext<'_>,
+        entry: &Entry,
+    ) -> Result<Reply, EngineError> {
         let (reply, count) = entry.reply(on.copies)?;
         self.0 += count;
         if count >= ELEMENTS_PER_RECORD {

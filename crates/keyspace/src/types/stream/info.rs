@@ -15,7 +15,7 @@ use super::lag::{COUNTING_FORMAT, Counting};
 use super::manage::{help, unknown};
 use super::view::{Order, View};
 use crate::context::number;
-use crate::context::reading::Reading;
+use crate::context::reading::ReadContext;
 use crate::context::stop::{Outcome, Stop, wrong_arity};
 
 const HELP: [&str; 8] = [
@@ -48,12 +48,12 @@ fn wrapped(number: u64) -> Reply {
 }
 
 /// The rules by which this read reports the lag.
-fn counting(on: &Reading<'_>) -> Result<Counting, EngineError> {
+fn counting(on: &ReadContext<'_>) -> Result<Counting, EngineError> {
     Ok(if on.may_answer_as_in(COUNTING_FORMAT)? { Counting::Redis8 } else { Counting::Redis7 })
 }
 
 /// XINFO CONSUMERS key group | GROUPS key | HELP | STREAM key [FULL [COUNT count]].
-pub(super) fn xinfo(on: &Reading<'_>, args: Args<'_>) -> Outcome {
+pub(super) fn xinfo(on: &ReadContext<'_>, args: Args<'_>) -> Outcome {
     let name = args.at(1).to_ascii_uppercase();
     let arity = match name.as_slice() {
         b"CONSUMERS" => 4,
@@ -116,7 +116,7 @@ fn full_count(args: Args<'_>) -> Result<Option<usize>, Stop> {
     }
 }
 
-fn consumers(on: &Reading<'_>, stream: &View<'_>, args: Args<'_>) -> Outcome {
+fn consumers(on: &ReadContext<'_>, stream: &View<'_>, args: Args<'_>) -> Outcome {
     let group = match stream.groups() {
         Some(groups) => groups.find(args.at(3))?.map(|group| (groups, group)),
         None => None,
@@ -157,7 +157,7 @@ fn with<const N: usize>(stream: &View<'_>, more: [(&'static str, Reply); N]) -> 
     Reply::Map(fields.map(|(name, value)| (Reply::bulk(name.as_bytes()), value)).collect())
 }
 
-fn short(on: &Reading<'_>, stream: &View<'_>) -> Outcome {
+fn short(on: &ReadContext<'_>, stream: &View<'_>) -> Outcome {
     let edge = |order| -> Result<Reply, EngineError> {
         let entry = stream.entries(Range::ALL, order, 1, on.copies)?.pop();
         entry.map_or(Ok(Reply::Nil), |entry| entry.read(on))
@@ -173,7 +173,7 @@ fn short(on: &Reading<'_>, stream: &View<'_>) -> Outcome {
     ))
 }
 
-fn full(on: &Reading<'_>, stream: &View<'_>, most: usize) -> Outcome {
+fn full(on: &ReadContext<'_>, stream: &View<'_>, most: usize) -> Outcome {
     let (copies, counting) = (on.copies, counting(on)?);
     let entries = replies(on, &stream.entries(Range::ALL, Order::Forwards, most, copies)?)?;
     let mut told = Vec::new();

@@ -3,7 +3,7 @@
 
 use super::group::Group;
 use super::id::StreamId;
-use super::view::Figures;
+use super::view::StreamMetadata;
 
 /// From this cluster format on, groups count by [`Counting::Redis8`].
 pub(super) const COUNTING_FORMAT: u64 = 3;
@@ -25,12 +25,12 @@ impl Counting {
     }
 
     /// What a group's counter becomes when a client sets it to `read`.
-    pub(super) fn given(self, read: Option<u64>, figures: &Figures) -> Option<u64> {
+    pub(super) fn given(self, read: Option<u64>, figures: &StreamMetadata) -> Option<u64> {
         read.map(|read| if self == Self::Redis8 { read.min(figures.added) } else { read })
     }
 }
 
-impl Figures {
+impl StreamMetadata {
     /// True when an entry at `start` or later may have been deleted.
     fn has_gaps_from(&self, start: StreamId, counting: Counting) -> bool {
         self.count > 0
@@ -64,7 +64,7 @@ impl Figures {
 
 impl Group {
     /// Notes that `id`, which is new to the group, was delivered.
-    pub(super) fn advance(&mut self, figures: &Figures, id: StreamId, counting: Counting) {
+    pub(super) fn advance(&mut self, figures: &StreamMetadata, id: StreamId, counting: Counting) {
         let is_next = match counting {
             Counting::Redis7 => !figures.has_gaps_from(id, counting),
             Counting::Redis8 => {
@@ -80,7 +80,7 @@ impl Group {
     }
 
     /// Returns the number of entries that the group has not read yet, if that is known.
-    pub(super) fn lag(&self, figures: &Figures, counting: Counting) -> Option<i64> {
+    pub(super) fn lag(&self, figures: &StreamMetadata, counting: Counting) -> Option<i64> {
         let are_all_new = figures.count == 0 || self.last.max(figures.deleted) < figures.first;
         let read = match self.read {
             _ if figures.added == 0 => return Some(0),

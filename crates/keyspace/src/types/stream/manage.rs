@@ -8,8 +8,8 @@ use super::deliver::{group_of, no_group};
 use super::editing::Editing;
 use super::id::{Missing, Range, StreamId};
 use super::lag::Counting;
-use super::sharing::{self, Sharing};
-use crate::context::applying::Applying;
+use super::sharing::{self, GroupEditor};
+use crate::context::applying::WriteContext;
 use crate::context::number;
 use crate::context::stop::{Outcome, Stop, wrong_arity};
 use crate::store::changes::KeyChange;
@@ -97,7 +97,7 @@ impl Options {
 }
 
 /// XGROUP CREATE | CREATECONSUMER | DELCONSUMER | DESTROY | HELP | SETID.
-pub(super) fn xgroup(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
+pub(super) fn xgroup(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
     let is = |row: &&(&str, Subcommand, i32)| args.at(1).eq_ignore_ascii_case(row.0.as_bytes());
     let Some((name, subcommand, arity)) = SUBCOMMANDS.iter().find(is) else {
         let name = String::from_utf8_lossy(args.at(1));
@@ -138,7 +138,7 @@ pub(super) fn xgroup(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
 }
 
 fn create(
-    on: &mut Applying<'_>,
+    on: &mut WriteContext<'_>,
     mut stream: Editing<'_>,
     name: &[u8],
     id: &[u8],
@@ -155,7 +155,7 @@ fn create(
     }
     let object = sharing::place(on, &mut stream)?;
     let read = Counting::of(on.store.format()).given(options.read, &stream.figures);
-    Sharing::create(on, object, name, last, read)?.close(on)?;
+    GroupEditor::create(on, object, name, last, read)?.close(on)?;
     let key = stream.key();
     stream.close(on)?;
     on.store.changes.key(on.db, key, KeyChange::Groups);
@@ -163,7 +163,11 @@ fn create(
     Ok(Reply::Ok)
 }
 
-fn destroy(on: &mut Applying<'_>, mut stream: Editing<'_>, sharing: Sharing<'_>) -> Outcome {
+fn destroy(
+    on: &mut WriteContext<'_>,
+    mut stream: Editing<'_>,
+    sharing: GroupEditor<'_>,
+) -> Outcome {
     sharing.destroy(on)?;
     // Rewriting the key's record wakes the clients that are blocked on this group.
     stream.change();
@@ -174,9 +178,9 @@ fn destroy(on: &mut Applying<'_>, mut stream: Editing<'_>, sharing: Sharing<'_>)
 }
 
 fn set_id(
-    on: &mut Applying<'_>,
+    on: &mut WriteContext<'_>,
     stream: &Editing<'_>,
-    mut sharing: Sharing<'_>,
+    mut sharing: GroupEditor<'_>,
     id: &[u8],
     options: &Options,
 ) -> Outcome {
@@ -190,7 +194,11 @@ fn set_id(
     Ok(Reply::Ok)
 }
 
-fn create_consumer(on: &mut Applying<'_>, mut sharing: Sharing<'_>, name: &[u8]) -> Outcome {
+fn create_consumer(
+    on: &mut WriteContext<'_>,
+    mut sharing: GroupEditor<'_>,
+    name: &[u8],
+) -> Outcome {
     if sharing.find(on, name)?.is_some() {
         return Ok(Reply::Int(0));
     }
@@ -200,9 +208,9 @@ fn create_consumer(on: &mut Applying<'_>, mut sharing: Sharing<'_>, name: &[u8])
 }
 
 fn delete_consumer(
-    on: &mut Applying<'_>,
+    on: &mut WriteContext<'_>,
     key: &[u8],
-    mut sharing: Sharing<'_>,
+    mut sharing: GroupEditor<'_>,
     name: &[u8],
 ) -> Outcome {
     let Some(consumer) = sharing.find(on, name)?.cloned() else { return Ok(Reply::Int(0)) };

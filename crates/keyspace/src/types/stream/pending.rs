@@ -11,7 +11,7 @@ use super::id::Range;
 use super::release::NOBODY;
 use super::view::View;
 use crate::context::number;
-use crate::context::reading::Reading;
+use crate::context::reading::ReadContext;
 use crate::context::stop::Outcome;
 
 /// `[IDLE min-idle-time] start end count [consumer]`.
@@ -45,7 +45,7 @@ impl<'a> Request<'a> {
 }
 
 /// XPENDING key group [[IDLE min-idle-time] start end count [consumer]].
-pub(super) fn xpending(on: &Reading<'_>, args: Args<'_>) -> Outcome {
+pub(super) fn xpending(on: &ReadContext<'_>, args: Args<'_>) -> Outcome {
     let request = Request::parse(args)?;
     let record = on.find_kind(args.at(1), Kind::Stream)?;
     let stream = record.as_ref().map(|record| View::of(on.reader, record)).transpose()?;
@@ -77,7 +77,12 @@ fn summary(groups: Groups<'_>, group: &Group) -> Outcome {
     Ok(Reply::Array(vec![count(group.pending), first.reply(), last.reply(), consumers]))
 }
 
-fn listed(on: &Reading<'_>, groups: Groups<'_>, group: &Group, request: &Request<'_>) -> Outcome {
+fn listed(
+    on: &ReadContext<'_>,
+    groups: Groups<'_>,
+    group: &Group,
+    request: &Request<'_>,
+) -> Outcome {
     let &Request { idle_ms, range, count: most, consumer } = request;
     // The memory per listed entry: the pending entry itself, and five replies.
     const LISTED_BYTES: usize = 320;

@@ -9,18 +9,18 @@ use super::id::{Missing, Range, StreamId};
 use super::request::Request;
 use super::view::{Order, View};
 use crate::context::number;
-use crate::context::reading::Reading;
+use crate::context::reading::ReadContext;
 use crate::context::stop::Outcome;
 
 /// XLEN key.
-pub(super) fn xlen(on: &Reading<'_>, args: Args<'_>) -> Outcome {
+pub(super) fn xlen(on: &ReadContext<'_>, args: Args<'_>) -> Outcome {
     let record = on.find_kind(args.at(1), Kind::Stream)?;
     let stream = record.as_ref().map(|record| View::of(on.reader, record)).transpose()?;
     Ok(count(stream.map_or(0, |stream| stream.figures.count)))
 }
 
 /// XRANGE key start end [COUNT count], XREVRANGE key end start [COUNT count].
-pub(super) fn xrange(on: &Reading<'_>, id: CommandId, args: Args<'_>) -> Outcome {
+pub(super) fn xrange(on: &ReadContext<'_>, id: CommandId, args: Args<'_>) -> Outcome {
     let (order, first, last) = match id {
         CommandId::Xrevrange => (Order::Backwards, args.at(3), args.at(2)),
         _ => (Order::Forwards, args.at(2), args.at(3)),
@@ -45,7 +45,7 @@ pub(super) fn xrange(on: &Reading<'_>, id: CommandId, args: Args<'_>) -> Outcome
 }
 
 /// XREAD [COUNT count] [BLOCK milliseconds] STREAMS key [key ...] id [id ...].
-pub(super) fn xread(on: &Reading<'_>, args: Args<'_>) -> Outcome {
+pub(super) fn xread(on: &ReadContext<'_>, args: Args<'_>) -> Outcome {
     let is_new = on.may_answer_as_in(OPTIONS_FORMAT)?;
     let request = Request::parse(args, on.name, false, is_new)?;
     let mut found = Vec::new();

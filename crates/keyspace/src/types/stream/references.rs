@@ -9,8 +9,8 @@ use super::deliver::group_of;
 use super::editing::Editing;
 use super::group::{Group, Groups};
 use super::id::{Missing, StreamId};
-use super::sharing::Sharing;
-use crate::context::applying::Applying;
+use super::sharing::GroupEditor;
+use crate::context::applying::WriteContext;
 use crate::context::number;
 use crate::context::stop::{Outcome, Stop};
 
@@ -52,7 +52,7 @@ pub(super) struct Readers<'k> {
 }
 
 impl<'k> Readers<'k> {
-    pub(super) fn of(on: &Applying<'_>, stream: &Editing<'k>) -> Result<Self, EngineError> {
+    pub(super) fn of(on: &WriteContext<'_>, stream: &Editing<'k>) -> Result<Self, EngineError> {
         let groups = stream.view(on).groups().map_or(Ok(Vec::new()), |groups| groups.all())?;
         let read_to = groups.iter().map(|(_, group)| group.last).min().unwrap_or(StreamId::MAX);
         // Without an object there are no groups to look up.
@@ -64,7 +64,7 @@ impl<'k> Readers<'k> {
     }
 
     /// True when a group has not read `id`, or has not acknowledged it.
-    pub(super) fn need(&self, on: &Applying<'_>, id: StreamId) -> Result<bool, EngineError> {
+    pub(super) fn need(&self, on: &WriteContext<'_>, id: StreamId) -> Result<bool, EngineError> {
         if id > self.read_to {
             return Ok(true);
         }
@@ -80,11 +80,11 @@ impl<'k> Readers<'k> {
     /// Removes `ids` from the pending entries of all groups.
     pub(super) fn forget(
         &self,
-        on: &mut Applying<'_>,
+        on: &mut WriteContext<'_>,
         ids: &[StreamId],
     ) -> Result<(), EngineError> {
         for (name, _) in self.with_pending() {
-            if let Some(sharing) = Sharing::open(on, (self.key, self.object), name)? {
+            if let Some(sharing) = GroupEditor::open(on, (self.key, self.object), name)? {
                 sharing.acknowledge(on, ids)?;
             }
         }
@@ -134,7 +134,7 @@ impl<'a> Request<'a> {
 
 /// Deletes the entries with these `ids`, as far as `references` allows; returns the reply for each.
 fn delete(
-    on: &mut Applying<'_>,
+    on: &mut WriteContext<'_>,
     mut stream: Editing<'_>,
     ids: &[StreamId],
     references: References,
@@ -161,7 +161,7 @@ fn delete(
 }
 
 /// XDELEX key [KEEPREF | DELREF | ACKED] IDS numids id [id ...].
-pub(super) fn xdelex(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
+pub(super) fn xdelex(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
     let stream = Editing::open(on, args.at(1))?;
     let request = Request::parse(args, 2)?;
     if !stream.exists() {
@@ -172,7 +172,7 @@ pub(super) fn xdelex(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
 }
 
 /// XACKDEL key group [KEEPREF | DELREF | ACKED] IDS numids id [id ...].
-pub(super) fn xackdel(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
+pub(super) fn xackdel(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
     let stream = Editing::open(on, args.at(1))?;
     let request = Request::parse(args, 3)?;
     let Some(sharing) = group_of(on, &stream, args.at(2))? else { return Ok(request.none_found()) };

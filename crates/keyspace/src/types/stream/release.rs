@@ -11,7 +11,7 @@ use super::deliver::{group_of, no_key_or_group};
 use super::editing::Editing;
 use super::group::Pending;
 use super::id::{Missing, StreamId};
-use crate::context::applying::Applying;
+use crate::context::applying::WriteContext;
 use crate::context::number;
 use crate::context::stop::{Outcome, Stop};
 
@@ -81,7 +81,7 @@ impl Request {
 }
 
 /// XNACK key group SILENT | FAIL | FATAL IDS numids id [id ...] [RETRYCOUNT count] [FORCE].
-pub(super) fn xnack(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
+pub(super) fn xnack(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
     let stream = Editing::open(on, args.at(1))?;
     let Some(mut sharing) = group_of(on, &stream, args.at(2))? else {
         return Err(no_key_or_group(args.at(1), args.at(2), ""));

@@ -10,7 +10,7 @@ use quorate_engine::EngineError;
 use super::editing::Editing;
 use super::group::{Consumer, Group, Groups, Pending};
 use super::id::StreamId;
-use crate::context::applying::Applying;
+use crate::context::applying::WriteContext;
 use crate::context::stop::Stop;
 use crate::layout::codec::Decoder;
 use crate::layout::space::damaged;
@@ -20,7 +20,7 @@ use crate::store::event::Event;
 /// The number of the first group.
 const FIRST_NUMBER: u32 = 1;
 
-pub(super) struct Sharing<'a> {
+pub(super) struct GroupEditor<'a> {
     pub(super) object: u64,
     /// The stream's key, for reporting changes; `None` for a new group, whose creator reports it.
     key: Option<&'a [u8]>,
@@ -33,10 +33,10 @@ pub(super) struct Sharing<'a> {
     others: BTreeMap<u32, Consumer>,
 }
 
-impl<'a> Sharing<'a> {
+impl<'a> GroupEditor<'a> {
     /// The group called `name` of the stream at `key`, whose records are those of `object`.
     pub(super) fn open(
-        on: &Applying<'_>,
+        on: &WriteContext<'_>,
         (key, object): (&'a [u8], u64),
         name: &'a [u8],
     ) -> Result<Option<Self>, EngineError> {
@@ -54,7 +54,7 @@ impl<'a> Sharing<'a> {
 
     /// A new group.
     pub(super) fn create(
-        on: &mut Applying<'_>,
+        on: &mut WriteContext<'_>,
         object: u64,
         name: &'a [u8],
         last: StreamId,
@@ -66,14 +66,14 @@ impl<'a> Sharing<'a> {
     }
 
     /// A reader for the stream's groups.
-    pub(super) fn groups<'r>(&self, on: &'r Applying<'_>) -> Groups<'r> {
+    pub(super) fn groups<'r>(&self, on: &'r WriteContext<'_>) -> Groups<'r> {
         Groups { reader: on.store.engine(), object: self.object }
     }
 
     /// The consumer called `name`, if there is one.
     pub(super) fn find(
         &mut self,
-        on: &Applying<'_>,
+        on: &WriteContext<'_>,
         name: &[u8],
     ) -> Result<Option<&mut Consumer>, EngineError> {
         match self.groups(on).number_of(self.group.number, name)? {
@@ -84,7 +84,7 @@ impl<'a> Sharing<'a> {
 
     /// The number of the consumer called `name`, which is created if necessary. Notes that it was
     /// seen now.
-    pub(super) fn see(&mut self, on: &mut Applying<'_>, name: &[u8]) -> Result<u32, Stop> {
+    pub(super) fn see(&mut self, on: &mut WriteContext<'_>, name: &[u8]) -> Result<u32, Stop> {
         let now_ms = on.now_ms;
         if let Some(consumer) = self.find(on, name)? {
             consumer.seen_ms = now_ms;
@@ -103,8 +103,12 @@ impl<'a> Sharing<'a> {
         Ok(number)
     }
 
-    /// As [`Sharing::see`], but emits no keyspace event for a new consumer.
-    pub(super) fn see_quietly(&mut self, on: &mut Applying<'_>, name: &[u8]) -> Result<u32, Stop> {
+    /// As [`GroupEditor::see`], but emits no keyspace event for a new consumer.
+    pub(super) fn see_quietly(
+        &mut self,
+        on: &mut WriteContext<'_>,
+        name: &[u8],
+    ) -> Result<u32, Stop> {
         let key = self.key.take();
         let number = self.see(on, name);
         self.key = key;
@@ -114,7 +118,7 @@ impl<'a> Sharing<'a> {
     /// The consumer with this number, which must exist.
     pub(super) fn consumer(
         &mut self,
-        on: &Applying<'_>,
+        on: &WriteContext<'_>,
         number: u32,
     ) -> Result<&mut Consumer, EngineError> {
         let groups = self.groups(on);
@@ -133,7 +137,7 @@ impl<'a> Sharing<'a> {
     /// The pending entry with this ID.
     pub(super) fn pending(
         &self,
-        on: &Applying<'_>,
+        on: &WriteContext<'_>,
         id: StreamId,
     ) -> Result<Option<Pending>, EngineError> {
         self.groups(on).pending(self.group.number, id)
@@ -143,7 +147,7 @@ impl<'a> Sharing<'a> {
     /// pending.
     pub(super) fn give(
         &mut self,
-        on: &mut Applying<'_>,
+        on: &mut WriteContext<'_>,
         id: StreamId,
         old: Option<Pending>,
         new: Pending,
@@ -166,7 +170,7 @@ impl<'a> Sharing<'a> {
 
     fn take_from(
         &mut self,
-        on: &mut Applying<'_>,
+        on: &mut WriteContext<'_>,
         id: StreamId,
         consumer: u32,
     ) -> Result<(), EngineError> {
@@ -178,7 +182,7 @@ impl<'a> Sharing<'a> {
     /// Removes `id`, which was `pending`, from the pending entries.
     pub(super) fn forget(
         &mut self,
-        on: &mut Applying<'_>,
+        on: &mut WriteContext<'_>,
         id: StreamId,
         pending: Pending,
     ) -> Result<(), EngineError> {
@@ -192,7 +196,7 @@ impl<'a> Sharing<'a> {
     /// was pending.
     pub(super) fn acknowledge(
         mut self,
-        on: &mut Applying<'_>,
+        on: &mut WriteContext<'_>,
         ids: &[StreamId],
     ) -> Result<Vec<bool>, EngineError> {
         let mut were_pending = Vec::with_capacity(ids.len());
@@ -210,7 +214,7 @@ impl<'a> Sharing<'a> {
     /// Removes a consumer without pending entries.
     pub(super) fn remove(
         &mut self,
-        on: &mut Applying<'_>,
+        on: &mut WriteContext<'_>,
         consumer: &Consumer,
     ) -> Result<(), EngineError> {
         let name = Groups::name_key(self.object, self.group.number, &consumer.name);
@@ -223,7 +227,7 @@ impl<'a> Sharing<'a> {
     }
 
     /// Removes the group. Housekeeping removes its pending entries later.
-    pub(super) fn destroy(self, on: &mut Applying<'_>) -> Result<(), EngineError> {
+    pub(super) fn destroy(self, on: &mut WriteContext<'_>) -> Result<(), EngineError> {
         let consumers = self.groups(on).consumers(self.group.number)?;
         for consumer in &consumers {
             on.store.delete(Groups::consumer_key(self.object, consumer.number).as_slice())?;
@@ -235,7 +239,7 @@ impl<'a> Sharing<'a> {
     }
 
     /// Writes the records of the group, and of the consumers that were read.
-    pub(super) fn close(self, on: &mut Applying<'_>) -> Result<(), EngineError> {
+    pub(super) fn close(self, on: &mut WriteContext<'_>) -> Result<(), EngineError> {
         if let Some(key) = self.key {
             on.store.changes.key(on.db, key, KeyChange::Groups);
         }
@@ -255,7 +259,10 @@ impl<'a> Sharing<'a> {
 
 /// Returns the object ID under which the groups of `stream` are stored, and assigns one if
 /// necessary.
-pub(super) fn place(on: &mut Applying<'_>, stream: &mut Editing<'_>) -> Result<u64, EngineError> {
+pub(super) fn place(
+    on: &mut WriteContext<'_>,
+    stream: &mut Editing<'_>,
+) -> Result<u64, EngineError> {
     if let Some(object) = stream.object() {
         return Ok(object);
     }
@@ -266,7 +273,7 @@ pub(super) fn place(on: &mut Applying<'_>, stream: &mut Editing<'_>) -> Result<u
 }
 
 /// A number that no group and no consumer of the stream has ever had.
-fn next_number(on: &mut Applying<'_>, object: u64) -> Result<u32, Stop> {
+fn next_number(on: &mut WriteContext<'_>, object: u64) -> Result<u32, Stop> {
     let key = Groups::next_key(object);
     let found = on.store.engine().get(key.as_slice())?;
     let number = match found {
@@ -284,21 +291,28 @@ fn next_number(on: &mut Applying<'_>, object: u64) -> Result<u32, Stop> {
 mod tests {
     use super::*;
     use crate::layout::copies::Copies;
-    use crate::testing::Play;
+    use crate::testing::TestKeyspace;
 
     /// The digest after a command that changes these consumers, in this order.
     fn digest_after(consumers: &[&str]) -> u64 {
-        let mut play = Play::default();
+        let mut play = TestKeyspace::default();
         play.run("XGROUP CREATE s g 0 MKSTREAM");
         for name in ["a", "b", "c"] {
             play.run(&format!("XGROUP CREATECONSUMER s g {name}"));
         }
         play.entry(|keyspace| {
             let (store, copies) = (&mut keyspace.store, &Copies::default());
-            let on =
-                &mut Applying { store, copies, db: 0, revision: 0, now_ms: 0, name: "", seed: 0 };
+            let on = &mut WriteContext {
+                store,
+                copies,
+                db: 0,
+                revision: 0,
+                now_ms: 0,
+                name: "",
+                seed: 0,
+            };
             let object = Editing::open(on, b"s").unwrap().object().unwrap();
-            let mut sharing = Sharing::open(on, (b"s", object), b"g").unwrap().unwrap();
+            let mut sharing = GroupEditor::open(on, (b"s", object), b"g").unwrap().unwrap();
             for name in consumers {
                 sharing.find(on, name.as_bytes()).unwrap().unwrap().seen_ms += 1;
             }

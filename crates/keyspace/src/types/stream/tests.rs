@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::testing::{Dice, Play, START_MS, audit, play, play_on};
+use crate::testing::{Dice, START_MS, TestKeyspace, audit, play, play_on};
 
 const WRONG_TYPE: &str = "(WrongType) Operation against a key holding the wrong kind of value";
 const INVALID: &str = "(Err) Invalid stream ID specified as stream command argument";
@@ -62,7 +62,7 @@ fn entries_are_appended_and_read_in_ranges() {
 
 #[test]
 fn ids_grow_whatever_the_clocks_say() {
-    let mut play = Play::default();
+    let mut play = TestKeyspace::default();
     assert_eq!(play.say("XADD s * a 1"), format!("\"{START_MS}-0\""));
     assert_eq!(play.say("XADD s * a 1"), format!("\"{START_MS}-1\""));
     let later = START_MS + 60_000;
@@ -137,7 +137,7 @@ fn entries_are_removed_by_id_from_the_beginning_or_all_at_once() {
 
 #[test]
 fn an_approximate_bound_removes_whole_hundreds() {
-    let mut play = Play::default();
+    let mut play = TestKeyspace::default();
     for id in 1..=550 {
         play.say(&format!("XADD s {id} a 1"));
     }
@@ -235,7 +235,7 @@ fn xsetid_sets_the_last_id_only_to_a_valid_value() {
 type Model = BTreeMap<u64, String>;
 
 /// Runs one random command on both the stream and its model, and compares the replies.
-fn step(play: &mut Play, model: &mut Model, last: &mut u64, dice: &mut Dice, grows: bool) {
+fn step(play: &mut TestKeyspace, model: &mut Model, last: &mut u64, dice: &mut Dice, grows: bool) {
     let value = "v".repeat(usize::try_from(dice.below(30)).unwrap());
     let nth = usize::try_from(dice.below(model.len() as u64 + 1)).unwrap();
     match dice.below(if grows { 8 } else { 16 }) {
@@ -286,7 +286,7 @@ fn shown((id, value): (&u64, &String)) -> String {
 fn small_and_large_streams_match_a_model() {
     for seed in 0..4 {
         println!("seed {seed}");
-        let (mut play, mut dice) = (Play::default(), Dice(seed));
+        let (mut play, mut dice) = (TestKeyspace::default(), Dice(seed));
         let (mut model, mut last) = (Model::new(), 0);
         for number in 0..900 {
             step(&mut play, &mut model, &mut last, &mut dice, number < 300);
@@ -433,7 +433,7 @@ fn xinfo_reports_the_lag_of_groups() {
         )
     };
     play_on(
-        Play::in_format(3),
+        TestKeyspace::in_format(3),
         &[
             ("XADD s 1 f 1", "\"1-0\""),
             ("XADD s 2 f 2", "\"2-0\""),
@@ -459,7 +459,7 @@ fn xinfo_reports_the_lag_of_groups() {
 
 #[test]
 fn streams_move_are_copied_and_cleared_with_their_groups() {
-    let mut play = Play::default();
+    let mut play = TestKeyspace::default();
     for id in 1..=300 {
         play.say(&format!("XADD s {id} f v"));
     }
@@ -480,7 +480,7 @@ fn streams_move_are_copied_and_cleared_with_their_groups() {
     assert_eq!(play.say("XPENDING moved other"), "[0 nil nil nil array]");
     assert_eq!(play.say("XACK copy g 1 2 3"), "3");
     assert_eq!(play.say("XPENDING moved g"), summary);
-    let clear = |play: &mut Play| {
+    let clear = |play: &mut TestKeyspace| {
         while play.keyspace.has_garbage() {
             play.entry(|keyspace| keyspace.housekeep(100, 100)).unwrap();
         }
@@ -498,7 +498,7 @@ fn streams_move_are_copied_and_cleared_with_their_groups() {
 
 #[test]
 fn a_stream_is_restored_from_its_dumped_content() {
-    let mut play = Play::default();
+    let mut play = TestKeyspace::default();
     for id in 1..=5 {
         play.say(&format!("XADD s {id} f v"));
     }
@@ -535,7 +535,7 @@ fn a_stream_is_restored_from_its_dumped_content() {
 #[test]
 fn the_lag_comes_back_to_zero_after_unread_entries_were_removed() {
     for removal in ["XTRIM s MAXLEN 3", "XTRIM s MINID 8", "XDEL s 2 3 4 5 6 7"] {
-        let mut play = Play::in_format(3);
+        let mut play = TestKeyspace::in_format(3);
         (1..=10).for_each(|id| drop(play.say(&format!("XADD s {id} f v"))));
         for line in ["XGROUP CREATE s g 0", "XREADGROUP GROUP g c COUNT 1 STREAMS s >", removal] {
             play.say(line);
@@ -550,7 +550,7 @@ fn the_lag_comes_back_to_zero_after_unread_entries_were_removed() {
 fn a_group_has_never_read_more_than_was_added() {
     let group = r#"[{"name" "g" "consumers" 0 "pending" 0 "last-delivered-id" "1-1" "entries-read" 1 "lag" 0}]"#;
     play_on(
-        Play::in_format(3),
+        TestKeyspace::in_format(3),
         &[
             ("XADD s 1-1 f v", "\"1-1\""),
             ("XGROUP CREATE s g $ ENTRIESREAD 9", "OK"),
@@ -564,7 +564,7 @@ fn a_group_has_never_read_more_than_was_added() {
 #[test]
 fn a_released_entry_has_no_idle_time_and_its_delivery_count_saturates() {
     play_on(
-        Play::in_format(3),
+        TestKeyspace::in_format(3),
         &[
             ("XADD s 1-1 f v", "\"1-1\""),
             ("XGROUP CREATE s g 0", "OK"),

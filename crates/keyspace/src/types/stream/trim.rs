@@ -11,7 +11,7 @@ use super::id::{Missing, Range, StreamId};
 use super::reach::count;
 use super::references::{Readers, References};
 use super::view::{Order, View};
-use crate::context::applying::Applying;
+use crate::context::applying::WriteContext;
 use crate::context::number;
 use crate::context::stop::Stop;
 
@@ -130,7 +130,7 @@ impl Trim {
     /// Removes entries of `stream`; returns their number.
     pub(super) fn apply(
         &self,
-        on: &mut Applying<'_>,
+        on: &mut WriteContext<'_>,
         stream: &mut Editing<'_>,
     ) -> Result<u64, EngineError> {
         if let Some(references @ (References::Delete | References::Respect)) = self.references {
@@ -160,7 +160,7 @@ impl Trim {
     /// Redis, `~` is exact here, up to its limit.
     fn apply_to_each(
         &self,
-        on: &mut Applying<'_>,
+        on: &mut WriteContext<'_>,
         stream: &mut Editing<'_>,
         references: References,
     ) -> Result<u64, EngineError> {

@@ -23,7 +23,7 @@ pub(super) const FIGURES_BYTES: usize = 40;
 
 /// The metadata of a stream, which is available without reading its entries.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct Figures {
+pub(super) struct StreamMetadata {
     /// The number of entries.
     pub(super) count: u64,
     /// The ID of the first entry; the lowest ID if there is none.
@@ -46,7 +46,9 @@ pub(super) enum Form<'a> {
 }
 
 /// Decodes the record of a stream's key.
-pub(super) fn decode<'a>(record: &'a Record<'_>) -> Result<(Figures, Form<'a>), EngineError> {
+pub(super) fn decode<'a>(
+    record: &'a Record<'_>,
+) -> Result<(StreamMetadata, Form<'a>), EngineError> {
     let mut decoder = Decoder::new(record.payload());
     let decoded = (|| {
         let take = StreamId::take;
@@ -54,7 +56,7 @@ pub(super) fn decode<'a>(record: &'a Record<'_>) -> Result<(Figures, Form<'a>), 
             let (object, count) = (decoder.u64()?, decoder.u64()?);
             let (last, deleted) = (take(&mut decoder)?, take(&mut decoder)?);
             let (added, first) = (decoder.u64()?, take(&mut decoder)?);
-            let figures = Figures { count, first, last, deleted, added };
+            let figures = StreamMetadata { count, first, last, deleted, added };
             return decoder.is_empty().then_some((figures, Form::Spread(object)));
         }
         let (last, deleted) = (take(&mut decoder)?, take(&mut decoder)?);
@@ -63,7 +65,7 @@ pub(super) fn decode<'a>(record: &'a Record<'_>) -> Result<(Figures, Form<'a>), 
         let first = packed::elements(entries)
             .next()
             .map_or(Some(StreamId::MIN), |first| take(&mut Decoder::new(first.name)))?;
-        Some((Figures { count, first, last, deleted, added }, Form::Packed(entries)))
+        Some((StreamMetadata { count, first, last, deleted, added }, Form::Packed(entries)))
     })();
     decoded.ok_or_else(|| damaged("stream"))
 }
@@ -87,7 +89,7 @@ type Visitor<'a> = &'a mut dyn FnMut(StreamId, &Found<'_>) -> ControlFlow<()>;
 
 pub(crate) struct View<'a> {
     pub(super) reader: &'a dyn Reader,
-    pub(super) figures: Figures,
+    pub(super) figures: StreamMetadata,
     pub(super) form: Form<'a>,
 }
 

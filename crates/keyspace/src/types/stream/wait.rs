@@ -11,7 +11,7 @@ use super::id::Range;
 use super::request::Request;
 use super::view::{Order, View};
 use crate::context::awaited::{AwaitedKind, BlockedOn};
-use crate::context::reading::Reading;
+use crate::context::reading::ReadContext;
 
 /// What XREAD or XREADGROUP waits for; `None` if it does not wait.
 pub(crate) fn awaits(spec: &Spec, args: Args<'_>) -> Option<BlockedOn> {
@@ -27,7 +27,7 @@ pub(crate) fn awaits(spec: &Spec, args: Args<'_>) -> Option<BlockedOn> {
 
 /// Returns the earliest delivery time among the pending entries of `group` that still exist.
 pub(crate) fn first_delivery_ms(
-    on: &Reading<'_>,
+    on: &ReadContext<'_>,
     key: &[u8],
     group: &[u8],
 ) -> Result<Option<u64>, EngineError> {
@@ -49,7 +49,7 @@ pub(crate) fn first_delivery_ms(
 /// How many entries are new to `group`, up to `most`. If the group does not exist, returns `most`,
 /// so that all waiting clients are woken and get the error.
 pub(crate) fn supply(
-    on: &Reading<'_>,
+    on: &ReadContext<'_>,
     key: &[u8],
     group: &[u8],
     most: u64,

@@ -3,7 +3,7 @@
 
 use quorate_api::{Args, CommandId, Reply};
 
-use crate::context::applying::Applying;
+use crate::context::applying::WriteContext;
 use crate::context::long_double::LongDouble;
 use crate::context::number::{self, Decimal};
 use crate::context::stop::{Outcome, Stop};
@@ -11,24 +11,24 @@ use crate::layout::record::{Encoding, Record};
 use crate::store::event::Event;
 
 /// INCR key, DECR key.
-pub(crate) fn step(on: &mut Applying<'_>, id: CommandId, args: Args<'_>) -> Outcome {
+pub(crate) fn step(on: &mut WriteContext<'_>, id: CommandId, args: Args<'_>) -> Outcome {
     add(on, args.at(1), if id == CommandId::Incr { 1 } else { -1 })
 }
 
 /// INCRBY key increment.
-pub(crate) fn incrby(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
+pub(crate) fn incrby(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
     add(on, args.at(1), number::parse_or_error(args.at(2))?)
 }
 
 /// DECRBY key decrement.
-pub(crate) fn decrby(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
+pub(crate) fn decrby(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
     let Some(increment) = number::parse_or_error(args.at(2))?.checked_neg() else {
         return Ok(Reply::err("decrement would overflow"));
     };
     add(on, args.at(1), increment)
 }
 
-fn add(on: &mut Applying<'_>, key: &[u8], increment: i64) -> Outcome {
+fn add(on: &mut WriteContext<'_>, key: &[u8], increment: i64) -> Outcome {
     let place = on.place(key);
     let old = on.find_string(&place)?;
     let before = old.as_ref().map_or(Ok(0), |old| number::parse_or_error(old.payload()))?;
@@ -47,7 +47,7 @@ fn add(on: &mut Applying<'_>, key: &[u8], increment: i64) -> Outcome {
 }
 
 /// INCRBYFLOAT key increment.
-pub(crate) fn incrbyfloat(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
+pub(crate) fn incrbyfloat(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
     let parse = |text: &[u8]| {
         LongDouble::parse(text).ok_or_else(|| Stop::from(Reply::err("value is not a valid float")))
     };

@@ -4,12 +4,12 @@
 use quorate_api::{Args, Reply};
 use quorate_engine::Patch;
 
-use crate::context::applying::Applying;
+use crate::context::applying::WriteContext;
 use crate::context::number;
-use crate::context::reading::Reading;
+use crate::context::reading::ReadContext;
 use crate::context::stop::{Outcome, Stop};
 use crate::layout::record::{Encoding, Record};
-use crate::store::Place;
+use crate::store::KeyLocation;
 use crate::store::event::Event;
 
 /// Returns the reply with a string's new length.
@@ -18,10 +18,10 @@ fn length(bytes: usize) -> Reply {
 }
 
 /// APPEND key value.
-pub(crate) fn append(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
+pub(crate) fn append(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
     let (place, bytes, event) = (on.place(args.at(1)), args.at(2), Event::string("append"));
     let Some(old) = on.find_string(&place)? else {
-        Applying::check_length(bytes.len())?;
+        WriteContext::check_length(bytes.len())?;
         let head = on.store.head_for(on.string_head(Encoding::Auto, None), bytes.len());
         on.write(&place, None, Record::new(head, bytes))?;
         on.notify(&place, event);
@@ -32,7 +32,7 @@ pub(crate) fn append(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
 }
 
 /// SETRANGE key offset value.
-pub(crate) fn setrange(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
+pub(crate) fn setrange(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
     let offset = number::parse_or_error(args.at(2))?;
     let Ok(offset) = usize::try_from(offset) else {
         return Ok(Reply::err("offset is out of range"));
@@ -49,15 +49,15 @@ pub(crate) fn setrange(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
 /// Writes `patches` into the string `old`. If `old` is shorter, zeros fill the gap. Returns the new
 /// length.
 pub(crate) fn put_parts(
-    on: &mut Applying<'_>,
-    place: &Place<'_>,
+    on: &mut WriteContext<'_>,
+    place: &KeyLocation<'_>,
     mut old: Option<Record<'static>>,
     patches: &[Patch<'_>],
     event: Event,
 ) -> Result<usize, Stop> {
     let ends = patches.iter().map(|patch| patch.offset.saturating_add(patch.bytes.len()));
     let end = ends.max().unwrap_or_default();
-    Applying::check_length(end)?;
+    WriteContext::check_length(end)?;
     let total = end.max(old.as_ref().map_or(0, Record::payload_len));
     let head = on.string_head(Encoding::Raw, old.as_ref().and_then(Record::expire_ms));
     if let Some(long) = old.take_if(|old| old.is_long_string()) {
@@ -79,7 +79,7 @@ pub(crate) fn put_parts(
 
 /// GETRANGE key start end, and its old name SUBSTR. Both offsets are inclusive, and negative ones
 /// count from the end.
-pub(crate) fn getrange(on: &Reading<'_>, args: Args<'_>) -> Outcome {
+pub(crate) fn getrange(on: &ReadContext<'_>, args: Args<'_>) -> Outcome {
     let (start, end) = (number::parse_or_error(args.at(2))?, number::parse_or_error(args.at(3))?);
     let Some(record) = on.find_string(args.at(1))? else { return Ok(Reply::bulk(b"")) };
     let range = clamp(start, end, record.payload_len());

@@ -5,7 +5,7 @@ use quorate_api::{Args, CommandId, Reply};
 use quorate_engine::EngineError;
 
 use super::options::{Condition, Expiry, SetOptions};
-use crate::context::applying::{Applying, Lifetime};
+use crate::context::applying::{Lifetime, WriteContext};
 use crate::context::expiry::{Origin, Time, Unit};
 use crate::context::number;
 use crate::context::stop::{Outcome, Stop, wrong_arity};
@@ -32,14 +32,14 @@ fn lifetime(expiry: Expiry<'_>, now_ms: u64, name: &str) -> Result<Lifetime, Sto
 }
 
 /// SET key value [...].
-pub(crate) fn set(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
+pub(crate) fn set(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
     let options = SetOptions::parse(args, 3)?;
     if matches!(options.condition, Condition::Compared(it) if !it.is_known_in(on.store.format())) {
         return Ok(Reply::syntax());
     }
     let lifetime = lifetime(options.expiry, on.now_ms, "SET")?;
     let value = args.at(2);
-    Applying::check_length(value.len())?;
+    WriteContext::check_length(value.len())?;
     let place = on.place(args.at(1));
     // The old value is read only if the command needs it.
     let wants_string = options.wants_string();
@@ -65,15 +65,15 @@ pub(crate) fn set(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
 }
 
 /// Sets `key` without a condition and without an expiry.
-fn overwrite(on: &mut Applying<'_>, key: &[u8], value: &[u8]) -> Result<(), EngineError> {
+fn overwrite(on: &mut WriteContext<'_>, key: &[u8], value: &[u8]) -> Result<(), EngineError> {
     let place = on.place(key);
     let old = on.find_brief(&place)?;
     on.set_string(&place, old.as_ref(), Lifetime::Endless, value)
 }
 
 /// SETNX key value.
-pub(crate) fn setnx(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
-    Applying::check_length(args.at(2).len())?;
+pub(crate) fn setnx(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
+    WriteContext::check_length(args.at(2).len())?;
     let place = on.place(args.at(1));
     if on.find_brief(&place)?.is_some() {
         return Ok(Reply::Int(0));
@@ -83,11 +83,11 @@ pub(crate) fn setnx(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
 }
 
 /// SETEX key seconds value, PSETEX key milliseconds value.
-pub(crate) fn setex(on: &mut Applying<'_>, id: CommandId, args: Args<'_>) -> Outcome {
+pub(crate) fn setex(on: &mut WriteContext<'_>, id: CommandId, args: Args<'_>) -> Outcome {
     let unit = if id == CommandId::Setex { Unit::Seconds } else { Unit::Milliseconds };
     let time = Time { text: args.at(2), unit, origin: Origin::Timestamp };
     let expire_ms = time.positive(on.now_ms, on.name)?;
-    Applying::check_length(args.at(3).len())?;
+    WriteContext::check_length(args.at(3).len())?;
     let place = on.place(args.at(1));
     let old = on.find_brief(&place)?;
     on.set_string(&place, old.as_ref(), Lifetime::Until(expire_ms), args.at(3))?;
@@ -95,8 +95,8 @@ pub(crate) fn setex(on: &mut Applying<'_>, id: CommandId, args: Args<'_>) -> Out
 }
 
 /// GETSET key value.
-pub(crate) fn getset(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
-    Applying::check_length(args.at(2).len())?;
+pub(crate) fn getset(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
+    WriteContext::check_length(args.at(2).len())?;
     let place = on.place(args.at(1));
     let old = on.find_string(&place)?;
     on.set_string(&place, old.as_ref().map(Record::brief), Lifetime::Endless, args.at(2))?;
@@ -108,7 +108,7 @@ fn pairs<'a>(args: Args<'a>) -> impl Iterator<Item = (&'a [u8], &'a [u8])> + use
     args.iter_from(1).step_by(2).zip(args.iter_from(2).step_by(2))
 }
 
-fn overwrite_all(on: &mut Applying<'_>, args: Args<'_>) -> Result<(), Stop> {
+fn overwrite_all(on: &mut WriteContext<'_>, args: Args<'_>) -> Result<(), Stop> {
     for (nth, (key, value)) in pairs(args).enumerate() {
         if hint::is_worth_it(nth, args) {
             on.store.expect(on.db, args.iter_from(1 + 2 * nth).step_by(2));
@@ -119,22 +119,22 @@ fn overwrite_all(on: &mut Applying<'_>, args: Args<'_>) -> Result<(), Stop> {
 }
 
 /// Refuses invalid arguments of MSET and MSETNX before anything is changed.
-fn check_pairs(on: &Applying<'_>, args: Args<'_>) -> Result<(), Stop> {
+fn check_pairs(on: &WriteContext<'_>, args: Args<'_>) -> Result<(), Stop> {
     if args.len().is_multiple_of(2) {
         return Err(wrong_arity(on.name).into());
     }
-    pairs(args).try_for_each(|(_, value)| Applying::check_length(value.len()))
+    pairs(args).try_for_each(|(_, value)| WriteContext::check_length(value.len()))
 }
 
 /// MSET key value [key value ...].
-pub(crate) fn mset(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
+pub(crate) fn mset(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
     check_pairs(on, args)?;
     overwrite_all(on, args)?;
     Ok(Reply::Ok)
 }
 
 /// MSETNX key value [key value ...].
-pub(crate) fn msetnx(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
+pub(crate) fn msetnx(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
     check_pairs(on, args)?;
     for (key, _) in pairs(args) {
         let place = on.place(key);
@@ -147,7 +147,7 @@ pub(crate) fn msetnx(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
 }
 
 /// MSETEX numkeys key value [key value ...] [NX | XX] [EX seconds | ... | KEEPTTL].
-pub(crate) fn msetex(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
+pub(crate) fn msetex(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
     let count = number::parse(args.at(1)).and_then(|count| i32::try_from(count).ok());
     let Some(count @ 1..) = count.and_then(|count| usize::try_from(count).ok()) else {
         return Ok(Reply::err("invalid numkeys value"));
@@ -161,7 +161,7 @@ pub(crate) fn msetex(on: &mut Applying<'_>, args: Args<'_>) -> Outcome {
     }
     let lifetime = lifetime(options.expiry, on.now_ms, on.name)?;
     let pairs = (1..=count).map(|nth| (args.at(2 * nth), args.at(2 * nth + 1)));
-    pairs.clone().try_for_each(|(_, value)| Applying::check_length(value.len()))?;
+    pairs.clone().try_for_each(|(_, value)| WriteContext::check_length(value.len()))?;
     for (key, _) in pairs.clone().filter(|_| options.condition != Condition::None) {
         let place = on.place(key);
         if on.find_brief(&place)?.is_some() != (options.condition == Condition::Present) {

@@ -3,7 +3,7 @@
 
 use quorate_api::limits::VALUE_BYTES_MAX;
 
-use crate::testing::{Play, play, show};
+use crate::testing::{TestKeyspace, play, show};
 
 const WRONG_INT: &str = "(Err) value is not an integer or out of range";
 const SYNTAX: &str = "(Err) syntax error";
@@ -248,7 +248,7 @@ fn setrange_pads_with_zeros_and_refuses_what_is_too_long() {
 
 #[test]
 fn a_string_grows_to_its_limit_and_not_beyond() {
-    let mut play = Play::default();
+    let mut play = TestKeyspace::default();
     let at = VALUE_BYTES_MAX - 2;
     assert_eq!(play.say(&format!("SETRANGE k {at} x")), (at + 1).to_string());
     assert_eq!(play.say("APPEND k y"), VALUE_BYTES_MAX.to_string());
@@ -388,7 +388,7 @@ fn encodings_are_those_that_redis_would_have() {
 
 #[test]
 fn a_plain_getex_makes_no_new_revision() {
-    let mut play = Play::default();
+    let mut play = TestKeyspace::default();
     play.run("SET k v EX 100");
     let before = play.say("KV.GET k");
     play.run("GETEX k");

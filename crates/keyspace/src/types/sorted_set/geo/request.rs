@@ -12,12 +12,12 @@ use crate::types::sorted_set::score;
 
 /// The center of the search, given either as coordinates or as a member.
 #[derive(Debug)]
-enum Middle {
+enum SearchCenter {
     Place(Point),
     Member(Point),
 }
 
-impl Middle {
+impl SearchCenter {
     /// The position of `member`. Without a set nothing is searched, so any point will do.
     fn member(set: Option<&Dictionary<'_>>, member: &[u8]) -> Result<Self, Stop> {
         let nowhere = Point { longitude: 0.0, latitude: 0.0 };
@@ -93,7 +93,7 @@ fn rectangle(width: &[u8], height: &[u8], unit: &[u8]) -> Result<(Shape, f64), S
 /// The options of a geospatial search, which may come in any order.
 #[derive(Default)]
 struct Options<'a> {
-    middle: Option<Middle>,
+    middle: Option<SearchCenter>,
     shape: Option<(Shape, f64)>,
     destination: Option<&'a [u8]>,
     order: Option<Order>,
@@ -141,15 +141,16 @@ impl<'a> Options<'a> {
             self.stores_distance = true;
         } else if is_search
             && named("FROMMEMBER", 1)
-            && !matches!(self.middle, Some(Middle::Place(_)))
+            && !matches!(self.middle, Some(SearchCenter::Place(_)))
         {
-            self.middle = Some(Middle::member(set, args.at(at + 1))?);
+            self.middle = Some(SearchCenter::member(set, args.at(at + 1))?);
             behind = 1;
         } else if is_search
             && named("FROMLONLAT", 2)
-            && !matches!(self.middle, Some(Middle::Member(_)))
+            && !matches!(self.middle, Some(SearchCenter::Member(_)))
         {
-            self.middle = Some(Middle::Place(Point::parse(args.at(at + 1), args.at(at + 2))?));
+            self.middle =
+                Some(SearchCenter::Place(Point::parse(args.at(at + 1), args.at(at + 2))?));
             behind = 2;
         } else if is_search
             && named("BYRADIUS", 2)
@@ -181,12 +182,12 @@ impl<'a> Request<'a> {
         let mut options = Options::default();
         let mut at = match id {
             Id::Georadius | Id::GeoradiusRo => {
-                options.middle = Some(Middle::Place(Point::parse(args.at(2), args.at(3))?));
+                options.middle = Some(SearchCenter::Place(Point::parse(args.at(2), args.at(3))?));
                 options.shape = Some(circle(args.at(4), args.at(5))?);
                 6
             }
             Id::Georadiusbymember | Id::GeoradiusbymemberRo => {
-                options.middle = Some(Middle::member(set, args.at(2))?);
+                options.middle = Some(SearchCenter::member(set, args.at(2))?);
                 options.shape = Some(match set {
                     Some(_) => circle(args.at(3), args.at(4))?,
                     None => (Shape::Circle { radius: 0.0 }, 1.0),
@@ -210,7 +211,7 @@ impl<'a> Request<'a> {
             let name = String::from_utf8_lossy(args.at(0));
             Reply::err(format!("exactly one of {words} can be specified for {name}")).into()
         };
-        let (Middle::Place(middle) | Middle::Member(middle)) =
+        let (SearchCenter::Place(middle) | SearchCenter::Member(middle)) =
             options.middle.ok_or_else(|| one_of("FROMMEMBER or FROMLONLAT"))?;
         let (shape, unit) = options.shape.ok_or_else(|| one_of("BYRADIUS and BYBOX"))?;
         if options.is_any && options.count.is_none() {

@@ -9,8 +9,8 @@ use super::area::Area;
 use super::point::Point;
 use super::request::{Order, Request};
 use super::{coordinates, distance};
-use crate::context::applying::Applying;
-use crate::context::reading::Reading;
+use crate::context::applying::WriteContext;
+use crate::context::reading::ReadContext;
 use crate::context::stop::wrong_type;
 use crate::context::stop::{Outcome, Stop};
 use crate::types::dictionary::Dictionary;
@@ -56,7 +56,7 @@ fn find(set: &Dictionary<'_>, request: &Request<'_>) -> Result<Vec<FoundMember>,
 
 /// GEOSEARCH, GEORADIUS_RO, GEORADIUSBYMEMBER_RO, and GEORADIUS and GEORADIUSBYMEMBER without STORE
 /// or STOREDIST.
-pub(super) fn search(on: &Reading<'_>, id: Id, args: Args<'_>) -> Outcome {
+pub(super) fn search(on: &ReadContext<'_>, id: Id, args: Args<'_>) -> Outcome {
     let record = on.find_kind(args.at(1), Kind::Zset)?;
     let set = record.as_ref().map(|record| Dictionary::of(on.reader, record)).transpose()?;
     let request = Request::parse(id, args, set.as_ref())?;
@@ -78,7 +78,7 @@ pub(super) fn search(on: &Reading<'_>, id: Id, args: Args<'_>) -> Outcome {
 }
 
 /// GEOSEARCHSTORE, and GEORADIUS and GEORADIUSBYMEMBER with STORE or STOREDIST.
-pub(super) fn store(on: &mut Applying<'_>, id: Id, args: Args<'_>) -> Outcome {
+pub(super) fn store(on: &mut WriteContext<'_>, id: Id, args: Args<'_>) -> Outcome {
     let source = args.at(if id == Id::Geosearchstore { 2 } else { 1 });
     let place = on.place(source);
     let record = on.find(&place)?;
