@@ -13,7 +13,7 @@ use quorate_env::tasks::Task;
 use quorate_env::{Env, Rng};
 use quorate_sim::check::tokens::{self, Incidents};
 use quorate_sim::check::{Judgement, Violation, judge};
-use quorate_sim::client::probe::{Progress, Roll, probe};
+use quorate_sim::client::probe::{ProbeTargets, Progress, probe};
 use quorate_sim::client::workload::session;
 use quorate_sim::client::{Clients, Trust, swarm, web};
 use quorate_sim::world::Now;
@@ -192,7 +192,7 @@ async fn play(
         env.clock.sleep(LOOK).await;
     }
     let progress = Rc::new(Cell::new(Progress::default()));
-    let roll = Roll::settled(stop.nodes.lock().unwrap().clone());
+    let roll = ProbeTargets::settled(stop.nodes.lock().unwrap().clone());
     env.tasks.spawn(probe(clients.clone(), roll, env.clone(), Rc::clone(&progress)));
     let deadline = env.clock.now() + LIVENESS;
     while !progress.get().done && env.clock.now() < deadline {

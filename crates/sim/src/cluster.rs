@@ -9,7 +9,7 @@ use quorate_engine::EngineKind;
 use quorate_env::Env;
 use quorate_env::tasks::Task;
 
-use crate::client::operator::{Leaving, Office, Request, Vote};
+use crate::client::operator::{Leaving, OperatorQueue, Request, Vote};
 use crate::engines::Engines;
 use crate::fault::act::Order;
 use crate::observe::Watch;
@@ -112,7 +112,7 @@ pub type Boot = dyn Fn(NodeSpec) -> Task;
 
 /// The role of a host in the cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Part {
+enum HostRole {
     /// The host is unused so far.
     Spare,
     /// The host runs a node.
@@ -130,7 +130,7 @@ enum Part {
 #[derive(Clone, Debug)]
 struct Slot {
     host: HostId,
-    part: Part,
+    part: HostRole,
     entrance: JoinMode,
     name: String,
     /// The number of times that the node on this host was replaced by a new one.
@@ -171,7 +171,7 @@ impl Cluster {
         let members: Rc<[Member]> = (1..=count + spares).map(member).collect();
         let slot = |member: &Member| Slot {
             host: world.add_host(&member.name),
-            part: if member.number <= count { Part::Node } else { Part::Spare },
+            part: if member.number <= count { HostRole::Node } else { HostRole::Spare },
             entrance: if member.number == 1 { JoinMode::Bootstraps } else { JoinMode::Joins },
             name: member.name.clone(),
             generation: 0,
@@ -219,7 +219,7 @@ impl Cluster {
     /// Makes all nodes bootstrap the cluster together, instead of joining the first node.
     pub fn bootstrap_together(&mut self) {
         let count = self.live().count() as u64;
-        for slot in self.slots.iter_mut().filter(|slot| slot.part == Part::Node) {
+        for slot in self.slots.iter_mut().filter(|slot| slot.part == HostRole::Node) {
             slot.entrance = JoinMode::Expects(count);
         }
     }
@@ -245,7 +245,7 @@ impl Cluster {
     }
 
     fn live(&self) -> impl Iterator<Item = &Member> {
-        let live = |(slot, _): &(&Slot, _)| matches!(slot.part, Part::Node | Part::Leaving);
+        let live = |(slot, _): &(&Slot, _)| matches!(slot.part, HostRole::Node | HostRole::Leaving);
         self.slots.iter().zip(self.members.iter()).filter(live).map(|(_, member)| member)
     }
 
@@ -256,20 +256,20 @@ impl Cluster {
 
     /// Returns the names and addresses of the current nodes that are not being removed.
     pub fn staying(&self) -> Vec<(String, String)> {
-        let stays = |(slot, _): &(&Slot, _)| slot.part == Part::Node;
+        let stays = |(slot, _): &(&Slot, _)| slot.part == HostRole::Node;
         let named = |(slot, member): (&Slot, &Member)| (slot.name.clone(), member.addr.clone());
         self.slots.iter().zip(self.members.iter()).filter(stays).map(named).collect()
     }
 
     /// The names of the nodes that were told to join and will stay.
     pub fn joining(&self) -> Vec<String> {
-        let joins = |slot: &&Slot| slot.part == Part::Node && slot.entrance != JoinMode::Waits;
+        let joins = |slot: &&Slot| slot.part == HostRole::Node && slot.entrance != JoinMode::Waits;
         self.slots.iter().filter(joins).map(|slot| slot.name.clone()).collect()
     }
 
     /// Returns the hosts of the nodes that were removed permanently.
     pub fn gone(&self) -> Vec<HostId> {
-        self.slots.iter().filter(|slot| slot.part == Part::Gone).map(|slot| slot.host).collect()
+        self.slots.iter().filter(|slot| slot.part == HostRole::Gone).map(|slot| slot.host).collect()
     }
 
     fn slot(&mut self, host: HostId) -> Option<&mut Slot> {
@@ -284,12 +284,12 @@ impl Cluster {
 
     /// Turns a spare host into a node; false when it is not a spare one.
     pub fn enlist(&mut self, host: HostId) -> bool {
-        let spare = self.slot(host).filter(|slot| slot.part == Part::Spare);
-        spare.map(|slot| slot.part = Part::Node).is_some()
+        let spare = self.slot(host).filter(|slot| slot.part == HostRole::Spare);
+        spare.map(|slot| slot.part = HostRole::Node).is_some()
     }
 
     /// Converts an action of the fault plan into a request, and queues it for the operator.
-    pub fn order(&mut self, world: &mut World, order: Order, office: &Office) {
+    pub fn order(&mut self, world: &mut World, order: Order, office: &OperatorQueue) {
         let (host, leaving) = match order {
             Order::Transfer(to) => {
                 let to = to.and_then(|host| self.slot(host)).map(|slot| slot.name.clone());
@@ -298,7 +298,7 @@ impl Cluster {
             Order::Promote(host) | Order::Demote(host) => {
                 let vote =
                     if matches!(order, Order::Promote(_)) { Vote::Given } else { Vote::Taken };
-                if self.slot(host).is_some_and(|slot| slot.part == Part::Node) {
+                if self.slot(host).is_some_and(|slot| slot.part == HostRole::Node) {
                     office.order(Request::Vote { name: self.name(host), vote });
                 }
                 return;
@@ -308,24 +308,24 @@ impl Cluster {
             Order::Remove(host) => (host, Leaving::ForGood),
             Order::Replace(host) => (host, Leaving::Replaced),
         };
-        if let Some(slot) = self.slot(host).filter(|slot| slot.part == Part::Node) {
-            slot.part = Part::Leaving;
+        if let Some(slot) = self.slot(host).filter(|slot| slot.part == HostRole::Node) {
+            slot.part = HostRole::Leaving;
             office.order(Request::Leave { host, name: slot.name.clone(), leaving });
         }
     }
 
     /// Starts a node on the spare host `new`, and asks the operator to replace the node on `old`
     /// with it.
-    fn succeed(&mut self, world: &mut World, old: HostId, new: HostId, office: &Office) {
+    fn succeed(&mut self, world: &mut World, old: HostId, new: HostId, office: &OperatorQueue) {
         let is = |slot: &Slot, host, part| slot.host == host && slot.part == part;
-        let there = self.slots.iter().any(|slot| is(slot, old, Part::Node));
-        let place = self.slots.iter().position(|slot| is(slot, new, Part::Spare));
+        let there = self.slots.iter().any(|slot| is(slot, old, HostRole::Node));
+        let place = self.slots.iter().position(|slot| is(slot, new, HostRole::Spare));
         let Some(place) = place.filter(|_| there) else { return };
         let Some(addr) = self.members.get(place).map(|member| member.addr.clone()) else { return };
         let Some(slot) = self.slots.get_mut(place) else { return };
-        (slot.part, slot.entrance) = (Part::Node, JoinMode::Waits);
+        (slot.part, slot.entrance) = (HostRole::Node, JoinMode::Waits);
         if let Some(slot) = self.slot(old) {
-            slot.part = Part::Leaving;
+            slot.part = HostRole::Leaving;
         }
         let (old_name, name) = (self.name(old), self.name(new));
         office.order(Request::Succeed { host: old, old: old_name, name, addr });
@@ -335,22 +335,22 @@ impl Cluster {
     /// Records that the node on `host` was replaced by another node.
     pub fn succeeded(&mut self, host: HostId) {
         if let Some(slot) = self.slot(host) {
-            slot.part = Part::Succeeded;
+            slot.part = HostRole::Succeeded;
         }
     }
 
     /// Stops restarting the replaced nodes. Call this once all nodes have had time to learn of the
     /// replacements.
     pub fn dismiss_succeeded(&mut self) {
-        for slot in self.slots.iter_mut().filter(|slot| slot.part == Part::Succeeded) {
-            slot.part = Part::Gone;
+        for slot in self.slots.iter_mut().filter(|slot| slot.part == HostRole::Succeeded) {
+            slot.part = HostRole::Gone;
         }
     }
 
     /// Records that the operator could not remove the node on `host`.
     pub fn stays(&mut self, host: HostId) {
         if let Some(slot) = self.slot(host) {
-            slot.part = Part::Node;
+            slot.part = HostRole::Node;
         }
     }
 
@@ -359,9 +359,9 @@ impl Cluster {
     pub fn removed(&mut self, world: &mut World, host: HostId, leaving: Leaving) {
         let Some(slot) = self.slot(host) else { return };
         match leaving {
-            Leaving::ForGood => slot.part = Part::Gone,
+            Leaving::ForGood => slot.part = HostRole::Gone,
             Leaving::Replaced => {
-                slot.part = Part::Node;
+                slot.part = HostRole::Node;
                 slot.entrance = JoinMode::Joins;
                 slot.generation += 1;
                 slot.name = format!("n{}.{}", host.0, slot.generation);
@@ -378,7 +378,7 @@ impl Cluster {
         let Some(place) = place.filter(|_| !world.is_up(host)) else { return };
         let Some(member) = self.members.get(place).cloned() else { return };
         let Some(slot) = self.slots.get_mut(place) else { return };
-        if matches!(slot.part, Part::Spare | Part::Gone) {
+        if matches!(slot.part, HostRole::Spare | HostRole::Gone) {
             return;
         }
         let (restarts, name) = (slot.starts, slot.name.clone());
@@ -386,7 +386,8 @@ impl Cluster {
         let entrance = slot.entrance;
         // Trying an address without a node costs a joining node a quarter of a minute.
         let known = self.members.iter().zip(&self.slots);
-        let known = known.filter(|(_, slot)| matches!(slot.part, Part::Node | Part::Leaving));
+        let known =
+            known.filter(|(_, slot)| matches!(slot.part, HostRole::Node | HostRole::Leaving));
         let members = known.map(|(member, _)| member.clone()).collect();
         let (boot, tuning) = (Rc::clone(&self.boot), self.tuning.clone());
         let (sizes, shards, watch) = (self.sizes, self.shards, Rc::clone(&self.watch));

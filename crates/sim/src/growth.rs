@@ -47,12 +47,12 @@ pub enum Next {
 /// Tracks progress towards the target sizes. For each size, nodes join, the shards are balanced,
 /// and then the shards split. A final balance follows the last size.
 #[derive(Debug)]
-pub struct Way {
+pub struct GrowthProgress {
     waves: Vec<Size>,
     is_balanced: bool,
 }
 
-impl Way {
+impl GrowthProgress {
     /// Creates the tracker, or returns `None` if `growth` has no target size.
     pub fn of(growth: Growth) -> Option<Self> {
         let Growth::To(waves) = growth else { return None };

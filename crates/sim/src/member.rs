@@ -29,7 +29,7 @@ use self::process::Process;
 use crate::check::whole;
 use crate::cluster::{self, Boot, NodeSpec};
 use crate::engines::WaitingFactory;
-use crate::observe::Seat;
+use crate::observe::MemberObserver;
 use crate::resp::{Frame, Reader, encode};
 
 /// Called for each node that starts.
@@ -107,8 +107,8 @@ async fn live(spec: NodeSpec, mut config: Config, started: Rc<Started>) {
     let may_have_shards = config.sharding != NodeShardingRole::Unsupported;
     let process = may_have_shards.then(|| Process::begin(&spec, &mut config));
     let observer: Rc<dyn SimulationObserver> = Rc::new(match process {
-        Some(_) => Seat::of_group(spec.host, ShardId::ROOT, spec.shards, &spec.watch),
-        None => Seat::new(spec.host, &spec.watch),
+        Some(_) => MemberObserver::of_group(spec.host, ShardId::ROOT, spec.shards, &spec.watch),
+        None => MemberObserver::new(spec.host, &spec.watch),
     });
     let config = ServerConfig {
         listeners: vec![Listen::all(&config.peer_addr)],

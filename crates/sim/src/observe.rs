@@ -17,7 +17,7 @@ use quorate_node::Node;
 use quorate_node::shards::Layout;
 use tokio::sync::oneshot;
 
-pub use self::seat::Seat;
+pub use self::seat::MemberObserver;
 use crate::check::bootstrap::Numbers;
 use crate::check::completeness::Committed;
 use crate::check::election::Elections;

@@ -18,15 +18,15 @@ use crate::check::tokens::{self, Incidents};
 use crate::check::versioned::{self, Clocks};
 use crate::check::violation::Violation;
 use crate::check::{judge, lifetime, live, panics, quiet, removed, votes, whole};
-use crate::client::operator::{Office, Request, Reshaping, Verdict, Vote, operator};
-use crate::client::probe::{Progress, Roll, probe};
+use crate::client::operator::{OperatorQueue, Request, Reshaping, Verdict, Vote, operator};
+use crate::client::probe::{ProbeTargets, Progress, probe};
 use crate::client::versioned::Versioned;
 use crate::client::workload::{TAGS_IN_GROWTH, session};
 use crate::client::{Clients, Trust, shards, swarm, web};
 use crate::cluster::Cluster;
 use crate::fault::kind::Tally;
 use crate::fault::{Act, Ambush, Effects, FaultKind, Moment, Plan, Step};
-use crate::growth::{Growth, Way};
+use crate::growth::{Growth, GrowthProgress};
 use crate::history::History;
 use crate::observe::{Hashing, Watch};
 use crate::setup::{Disks, Leases, Lifetimes, Setup};
@@ -152,8 +152,8 @@ struct Run<'a> {
     cluster: Cluster,
     clients: Clients,
     client_hosts: Vec<HostId>,
-    office: Office,
-    roll: Roll,
+    office: OperatorQueue,
+    roll: ProbeTargets,
     healing: Healing,
     /// When all faults have ended.
     peace: SimTime,
@@ -174,7 +174,7 @@ struct Run<'a> {
     election: SimTime,
     /// When the checks last inspected the members.
     looked: SimTime,
-    way: Option<Way>,
+    way: Option<GrowthProgress>,
 }
 
 impl<'a> Run<'a> {
@@ -213,14 +213,14 @@ impl<'a> Run<'a> {
             restarts: world.chance("restarts"),
             listener: world.listen_for(Moment::LOGGED.map(|(_, words)| words).into()),
             looked: SimTime::ZERO,
-            way: Way::of(setup.growth),
+            way: GrowthProgress::of(setup.growth),
             numbers,
             world,
             cluster,
             clients,
             client_hosts,
-            office: Office::default(),
-            roll: Roll::default(),
+            office: OperatorQueue::default(),
+            roll: ProbeTargets::default(),
             healing: Healing::default(),
             peace: plan.ends,
             ends: plan.ends,
@@ -281,7 +281,7 @@ impl<'a> Run<'a> {
             }
         }
         self.storm();
-        self.violations.extend(self.way.as_ref().and_then(Way::check));
+        self.violations.extend(self.way.as_ref().and_then(GrowthProgress::check));
         self.make_peace();
         self.prove_healing(setup);
     }
@@ -353,7 +353,7 @@ impl<'a> Run<'a> {
                 Verdict::Voted(Vote::Given) => self.clients.now.count("a vote was given"),
                 Verdict::Voted(Vote::Taken) => self.clients.now.count("a vote was taken"),
                 Verdict::Reshaped(Reshaping::Balance) => {
-                    self.way.iter_mut().for_each(Way::has_balanced);
+                    self.way.iter_mut().for_each(GrowthProgress::has_balanced);
                 }
                 Verdict::HandedOver | Verdict::Reshaped(_) => {}
                 Verdict::Stays(host) => self.cluster.stays(host),

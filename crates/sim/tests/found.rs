@@ -137,12 +137,12 @@ fn first_start(env: &Env, number: u64) -> GroupStartParams {
 }
 
 /// Three voters on one host, whose messages the test delivers itself.
-struct Three {
+struct ThreeVoters {
     env: Env,
     groups: Vec<Group>,
 }
 
-impl Three {
+impl ThreeVoters {
     async fn new(env: &Env) -> Self {
         let mut groups = Vec::new();
         for number in 1..=3 {
@@ -216,7 +216,7 @@ impl Three {
 fn a_removed_leader_handles_acknowledgements_of_later_entries() {
     let ending = lived(|env| {
         Box::pin(async move {
-            let mut three = Three::new(&env).await;
+            let mut three = ThreeVoters::new(&env).await;
             three.elect(1).await;
             let removal = ConfigurationChange {
                 steps: vec![MemberChange::Remove(NodeId(1))],

@@ -10,7 +10,7 @@ use super::violation::Violation;
 use crate::history::{Command, History, Key, Operation, Reply, Value};
 
 /// The first read that returned a value, and the first later read that did not return it.
-struct Life<'a> {
+struct ObservedLifetime<'a> {
     seen: &'a Operation,
     gone: Option<&'a Operation>,
 }
@@ -39,7 +39,7 @@ pub fn check(history: &History) -> Vec<Violation> {
 }
 
 fn resurrections(reads: &[(&Operation, Option<&Value>)]) -> Vec<Violation> {
-    let mut lives: BTreeMap<&Value, Life<'_>> = BTreeMap::new();
+    let mut lives: BTreeMap<&Value, ObservedLifetime<'_>> = BTreeMap::new();
     let mut violations = Vec::new();
     // The reads are sorted by call time.
     for (operation, value) in reads {
@@ -55,7 +55,7 @@ fn resurrections(reads: &[(&Operation, Option<&Value>)]) -> Vec<Violation> {
             }
         }
         if let Some(value) = value {
-            lives.entry(value).or_insert(Life { seen: operation, gone: None });
+            lives.entry(value).or_insert(ObservedLifetime { seen: operation, gone: None });
         }
     }
     violations

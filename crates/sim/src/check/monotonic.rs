@@ -15,9 +15,9 @@ use super::writers::Writers;
 use crate::history::{Asker, Command, History, Key, Operation, Reply, Value};
 
 /// A session and its connection. The connection is 0 unless the session uses stale reads.
-type Who = (u32, u64);
+type SessionKey = (u32, u64);
 
-fn who(operation: &Operation) -> Who {
+fn who(operation: &Operation) -> SessionKey {
     let Asker { session, connection, stale, .. } = operation.asker;
     (session, if stale { connection } else { 0 })
 }
@@ -45,7 +45,7 @@ struct LastRead<'a> {
 /// all keys by revision.
 pub fn check(history: &History) -> Vec<Violation> {
     let writers = Writers::new(history);
-    let mut seen: BTreeMap<(Who, &Key), LastRead<'_>> = BTreeMap::new();
+    let mut seen: BTreeMap<(SessionKey, &Key), LastRead<'_>> = BTreeMap::new();
     let mut violations = Vec::new();
     for operation in &history.operations {
         for (command, reply) in operation.answered() {

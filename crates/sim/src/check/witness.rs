@@ -129,7 +129,7 @@ fn is_judged(operation: &Operation) -> bool {
 
 /// The positions that an operation may have in the total order.
 #[derive(Clone, Copy)]
-enum Place<'a> {
+enum PositionRange<'a> {
     /// A write, at exactly this position.
     At(u64),
     /// A read, in this half-open range of positions.
@@ -142,7 +142,7 @@ enum Place<'a> {
     Not(&'a Line<'a>, u64),
 }
 
-impl fmt::Display for Place<'_> {
+impl fmt::Display for PositionRange<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::At(place) => write!(f, "stands at {place}"),
@@ -155,7 +155,7 @@ impl fmt::Display for Place<'_> {
     }
 }
 
-impl Place<'_> {
+impl PositionRange<'_> {
     /// Returns the earliest allowed position. `floor` is the highest position of the operations
     /// that returned before this one was called, and `returned` is when this one returned.
     fn first(&self, floor: u64, returned: u64) -> Option<u64> {
@@ -172,31 +172,37 @@ impl Place<'_> {
 }
 
 /// Returns the positions that `operation` may have, or `None` if they are unknown.
-fn place<'a>(line: &'a Line<'_>, operation: &Operation, command: &Command) -> Option<Place<'a>> {
+fn place<'a>(
+    line: &'a Line<'_>,
+    operation: &Operation,
+    command: &Command,
+) -> Option<PositionRange<'a>> {
     let reply = operation.replies().and_then(<[Reply]>::first);
     match (command, reply) {
-        (Command::Read(_) | Command::Get(_), Some(Reply::Nil)) => Some(Place::Absent(line)),
+        (Command::Read(_) | Command::Get(_), Some(Reply::Nil)) => Some(PositionRange::Absent(line)),
         (Command::Read(_) | Command::Get(_), Some(reply)) => {
             let revision = line.revision_of(reply.value()?)?;
-            Some(Place::Within(revision, line.next(revision)))
+            Some(PositionRange::Within(revision, line.next(revision)))
         }
         (Command::Put { condition, .. }, Some(Reply::Refused)) => match *condition {
-            Condition::Absent => Some(Place::Present(line)),
-            Condition::At(revision) => Some(Place::Not(line, revision)),
+            Condition::Absent => Some(PositionRange::Present(line)),
+            Condition::At(revision) => Some(PositionRange::Not(line, revision)),
             Condition::None => None,
         },
-        (Command::Remove(_, revision), Some(Reply::Refused)) => Some(Place::Not(line, *revision)),
-        (Command::Remove(_, revision), Some(_)) => {
-            Some(Place::Within(*revision, line.next(*revision)))
+        (Command::Remove(_, revision), Some(Reply::Refused)) => {
+            Some(PositionRange::Not(line, *revision))
         }
-        (command, _) => line.revision_of(command.written()?).map(Place::At),
+        (Command::Remove(_, revision), Some(_)) => {
+            Some(PositionRange::Within(*revision, line.next(*revision)))
+        }
+        (command, _) => line.revision_of(command.written()?).map(PositionRange::At),
     }
 }
 
 /// An operation and its possible positions.
 struct Step<'a> {
     operation: &'a Operation,
-    place: Place<'a>,
+    place: PositionRange<'a>,
 }
 
 /// The highest position assigned so far, and the operation at that position.

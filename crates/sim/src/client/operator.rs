@@ -129,7 +129,7 @@ pub enum Verdict {
 
 /// The state shared with the operator task, including its queues of requests and results.
 #[derive(Clone, Debug, Default)]
-pub struct Office {
+pub struct OperatorQueue {
     /// The addresses to which the operator sends requests. Each attempt on an address without a
     /// node wastes seconds.
     nodes: Rc<RefCell<Vec<String>>>,
@@ -146,7 +146,7 @@ pub struct Office {
     votes: Rc<RefCell<BTreeMap<String, Option<Vote>>>>,
 }
 
-impl Office {
+impl OperatorQueue {
     /// Queues a request. Leadership transfers and shard changes are useful only if they run soon,
     /// so they are dropped if too many are already queued.
     pub fn order(&self, request: Request) {
@@ -207,7 +207,7 @@ impl Office {
 }
 
 /// The operator's main task.
-pub fn operator(office: Office, env: Env) -> Task {
+pub fn operator(office: OperatorQueue, env: Env) -> Task {
     Box::pin(async move {
         loop {
             let next = office.orders.borrow().front().cloned();
@@ -231,7 +231,7 @@ enum Answer {
     Unknown,
 }
 
-async fn carry_out(request: &Request, env: &Env, office: &Office) -> Option<Verdict> {
+async fn carry_out(request: &Request, env: &Env, office: &OperatorQueue) -> Option<Verdict> {
     let (host, name, leaving) = match request {
         Request::Transfer(to) => {
             let words: Vec<&str> = ["TRANSFER"].into_iter().chain(to.as_deref()).collect();
@@ -287,7 +287,7 @@ async fn carry_out(request: &Request, env: &Env, office: &Office) -> Option<Verd
 
 /// Requests a shard change. The outcome may remain unknown, because the checks use the root group's
 /// actual layout.
-async fn reshape(env: &Env, office: &Office, order: Reshaping) -> Option<Verdict> {
+async fn reshape(env: &Env, office: &OperatorQueue, order: Reshaping) -> Option<Verdict> {
     let words = match order {
         Reshaping::Grow(shards) => format!("GROW {shards} FORCE"),
         Reshaping::SplitSlot(slot) => format!("SPLIT {slot}"),
@@ -306,7 +306,7 @@ async fn reshape(env: &Env, office: &Office, order: Reshaping) -> Option<Verdict
 
 /// Retries the replacement until the new node is a voter, either instead of the old node or, if
 /// that was not possible, in addition to it.
-async fn succeed(env: &Env, office: &Office, host: HostId, names: [&str; 3]) -> Verdict {
+async fn succeed(env: &Env, office: &OperatorQueue, host: HostId, names: [&str; 3]) -> Verdict {
     let [old, name, addr] = names;
     // Wait for joining nodes first. They know only the addresses that they started with, and those
     // nodes could otherwise all be removed.
@@ -350,7 +350,7 @@ async fn succeed(env: &Env, office: &Office, host: HostId, names: [&str; 3]) -> 
 
 /// Retries a promotion or demotion until it succeeds or has been refused too often. A refusal is a
 /// certain outcome: nothing has changed.
-async fn set_vote(env: &Env, office: &Office, name: &str, vote: Vote) -> Option<Verdict> {
+async fn set_vote(env: &Env, office: &OperatorQueue, name: &str, vote: Vote) -> Option<Verdict> {
     let word = if vote == Vote::Given { "PROMOTE" } else { "DEMOTE" };
     let mut refused = 0;
     while refused < ATTEMPTS_MAX {
@@ -374,7 +374,7 @@ async fn set_vote(env: &Env, office: &Office, name: &str, vote: Vote) -> Option<
 }
 
 /// Waits until every member has its expected role, as far as the voter limit allows.
-async fn check_votes(env: &Env, office: &Office) {
+async fn check_votes(env: &Env, office: &OperatorQueue) {
     while !office.electorate.borrow().is_empty() {
         if let Answer::Members(members) = ask_anyone(env, office, &["STATUS"]).await {
             let missing = votes::missing(&office.due(), &members);
@@ -389,7 +389,7 @@ async fn check_votes(env: &Env, office: &Office) {
 
 /// Retries the removal until the node has not been a member for some time. By then the node's own
 /// join request has either succeeded or failed.
-async fn forget(env: &Env, office: &Office, name: &str) {
+async fn forget(env: &Env, office: &OperatorQueue, name: &str) {
     let mut absent = 0;
     while absent < ABSENT {
         absent = match ask_anyone(env, office, &["LEAVE", name]).await {
@@ -403,7 +403,7 @@ async fn forget(env: &Env, office: &Office, name: &str) {
     }
 }
 
-async fn ask_anyone(env: &Env, office: &Office, words: &[&str]) -> Answer {
+async fn ask_anyone(env: &Env, office: &OperatorQueue, words: &[&str]) -> Answer {
     let addr = {
         let nodes = office.nodes.borrow();
         let index = env.rng.below(nodes.len().max(1) as u64);

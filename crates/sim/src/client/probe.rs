@@ -23,13 +23,13 @@ const RETRY: Duration = Duration::from_millis(50);
 
 /// The nodes that the probe must reach. Nodes may be added and removed until the list is final.
 #[derive(Clone, Debug, Default)]
-pub struct Roll {
+pub struct ProbeTargets {
     /// Names and addresses.
     nodes: Rc<RefCell<Vec<(String, String)>>>,
     settled: Rc<Cell<bool>>,
 }
 
-impl Roll {
+impl ProbeTargets {
     /// A final list with these nodes.
     pub fn settled(addrs: Vec<String>) -> Self {
         let roll = Self::default();
@@ -75,7 +75,7 @@ pub struct Progress {
 }
 
 /// The probe's main task. It never returns, but updates `progress`.
-pub fn probe(clients: Clients, roll: Roll, env: Env, progress: Rc<Cell<Progress>>) -> Task {
+pub fn probe(clients: Clients, roll: ProbeTargets, env: Env, progress: Rc<Cell<Progress>>) -> Task {
     Box::pin(async move {
         write_first(&clients, &roll, &env).await;
         progress.set(Progress { wrote: Some(clients.now.get()), ..progress.get() });
@@ -119,7 +119,7 @@ fn probe_key(what: &str) -> Key {
 }
 
 /// Asks one node after the other until some node accepts a write.
-async fn write_first(clients: &Clients, roll: &Roll, env: &Env) {
+async fn write_first(clients: &Clients, roll: &ProbeTargets, env: &Env) {
     for attempt in 0_usize.. {
         let addrs = roll.addrs();
         let addr = addrs.get(attempt % addrs.len().max(1));

@@ -9,7 +9,7 @@ use quorate_node::shards::directory_of;
 use super::ambush::{Ambush, Strike};
 use super::area;
 use super::partition::Link;
-use crate::client::operator::{Office, Reshaping, request_transfer};
+use crate::client::operator::{OperatorQueue, Reshaping, request_transfer};
 use crate::cluster::{Cluster, DATA_DIR, OPERATOR_PORT};
 use crate::world::net::Label;
 use crate::world::{Chance, HostId, Kill, Pause, World};
@@ -184,7 +184,7 @@ impl Act {
         self,
         world: &mut World,
         cluster: &mut Cluster,
-        office: &Office,
+        office: &OperatorQueue,
         waiting: &mut Vec<Ambush>,
     ) -> bool {
         let runs = self.hosts().iter().any(|host| world.is_up(*host));
@@ -246,7 +246,7 @@ impl Act {
         self,
         world: &mut World,
         cluster: &mut Cluster,
-        office: &Office,
+        office: &OperatorQueue,
         waiting: &mut Vec<Ambush>,
     ) {
         match self {

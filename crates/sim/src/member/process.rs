@@ -14,7 +14,7 @@ use quorate_node::{Config, Node, StartError};
 
 use crate::check::whole;
 use crate::cluster::NodeSpec;
-use crate::observe::{Members, Seat, Watch};
+use crate::observe::{MemberObserver, Members, Watch};
 use crate::world::HostId;
 use crate::world::net::Labelled;
 
@@ -76,8 +76,8 @@ impl ShardStarter for Starter {
         let env = Env { net: Arc::new(Labelled(Arc::clone(&env.net), shard.0)), ..env.clone() };
         Box::pin(async move {
             let Process { host, first_shards, watch, .. } = &*process;
-            let seat = Rc::new(Seat::of_group(*host, shard, *first_shards, watch));
-            let observer = Rc::<Seat>::clone(&seat);
+            let seat = Rc::new(MemberObserver::of_group(*host, shard, *first_shards, watch));
+            let observer = Rc::<MemberObserver>::clone(&seat);
             let started = Node::start_async_observed(&env, config, Some(observer)).await;
             match &started {
                 Ok(node) => {

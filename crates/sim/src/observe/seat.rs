@@ -18,7 +18,7 @@ use quorate_node::observer::{
 };
 use quorate_node::shards::ShardSplitPhase;
 
-use super::standing::Standing;
+use super::standing::ShardMetadata;
 use super::{Checks, Hashing, Watch};
 use crate::check::following::Copied;
 use crate::check::machine::State;
@@ -39,7 +39,7 @@ const LAG_MAX: u64 = 8;
 /// Passes one member's events to the checks. It records the host, because checks identify members
 /// by node ID but faults target hosts.
 #[derive(Debug)]
-pub struct Seat {
+pub struct MemberObserver {
     host: HostId,
     /// The member's Raft group, or `None` in an unsharded cluster.
     group: Option<ShardId>,
@@ -50,9 +50,9 @@ pub struct Seat {
     pub(crate) lacks_number: Cell<bool>,
     /// What the member was doing after its last event loop iteration.
     activity: Cell<Activity>,
-    standing: RefCell<Standing>,
+    standing: RefCell<ShardMetadata>,
     /// The previous shard metadata, if the next reported state may have changed it.
-    before: RefCell<Option<Standing>>,
+    before: RefCell<Option<ShardMetadata>>,
 }
 
 fn content(state: &Keyspace) -> Option<u64> {
@@ -65,7 +65,7 @@ fn content(state: &Keyspace) -> Option<u64> {
     Some(hash)
 }
 
-impl Seat {
+impl MemberObserver {
     /// Creates the observer for a node of an unsharded cluster.
     pub fn new(host: HostId, watch: &Rc<Watch>) -> Self {
         let (lacks_number, activity, standing, before) = Default::default();
@@ -115,7 +115,7 @@ impl Seat {
     /// In a sharded cluster, checks `state` if it is the newest that any member of its group has
     /// had.
     fn check_newest(&self, state: &Keyspace, looks_at_keys: bool) {
-        let Standing { group, keys, stage, .. } = &*self.standing.borrow();
+        let ShardMetadata { group, keys, stage, .. } = &*self.standing.borrow();
         let Some(group) = self.group.and(*group) else { return };
         self.check_in(group, |checks| {
             if state.applied() <= checks.newest {
@@ -131,13 +131,15 @@ impl Seat {
     }
 
     /// In a sharded cluster, records the split or move step that the entry at `index` represents.
-    fn note_step(&self, index: Index, before: Option<&Standing>) {
+    fn note_step(&self, index: Index, before: Option<&ShardMetadata>) {
         let now = &*self.standing.borrow();
         let begins =
             matches!(now.stage, Some(ShardSplitPhase::Forked { at }) if at.next() == index);
         let moment = begins.then_some(Moment::ChildCommits).or_else(|| now.moment_since(before?));
         let Some((moment, group)) = moment.zip(self.group.and(now.group)) else { return };
-        if now.stage == Some(ShardSplitPhase::Cancelled) && before.is_some_and(Standing::is_made) {
+        if now.stage == Some(ShardSplitPhase::Cancelled)
+            && before.is_some_and(ShardMetadata::is_made)
+        {
             self.watch.adopted.set(Some(group));
         }
         let newest = self.watch.groups.borrow().get(&group).map_or(0, |checks| checks.newest);
@@ -158,7 +160,7 @@ impl Seat {
     }
 }
 
-impl GroupObserver for Seat {
+impl GroupObserver for MemberObserver {
     fn voted(&self, node: NodeId, term: Term, candidate: NodeId) {
         self.check(|checks| checks.elections.voted(node, term, candidate));
     }
@@ -185,7 +187,7 @@ impl GroupObserver for Seat {
     }
 }
 
-impl SimulationObserver for Seat {
+impl SimulationObserver for MemberObserver {
     fn has_catalog(
         &self,
         _: NodeId,
@@ -198,7 +200,7 @@ impl SimulationObserver for Seat {
                 catalog.layout().cloned().into_iter().chain(self.watch.applied_layout.take());
             self.watch.applied_layout.replace(layouts.max_by_key(|layout| layout.version));
         }
-        let now = Standing::of((self.own(), self.first_shards), catalog, configuration);
+        let now = ShardMetadata::of((self.own(), self.first_shards), catalog, configuration);
         let split = matches!(now.stage, Some(ShardSplitPhase::Forked { .. })).then_some(now.split);
         self.before.replace(Some(self.standing.replace(now)));
         self.check_state(|checks| {

@@ -12,7 +12,7 @@ use crate::fault::Moment;
 
 /// The shard metadata that the checks need from a member's catalog.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Standing {
+pub(super) struct ShardMetadata {
     /// The group to whose history the state belongs, or `None` if the state does not reveal it yet.
     /// A member created by a split passes through the states of its ancestor shards.
     pub(super) group: Option<ShardId>,
@@ -30,7 +30,7 @@ pub(super) struct Standing {
     voters: usize,
 }
 
-impl Standing {
+impl ShardMetadata {
     /// Extracts the metadata for a member of `own`, in a cluster that started with `first_shards`.
     pub(super) fn of(
         (own, first_shards): (ShardId, u16),

@@ -39,7 +39,7 @@ pub use self::control::WireControl;
 use self::event::WireEvent;
 pub use self::labelled::{Label, Labelled};
 use self::listener::SimListener;
-use self::turn::Turn;
+use self::turn::DeferredActions;
 use self::wire::Wire;
 use super::host::{HostId, Kill, Life};
 use super::lock::lock;
@@ -49,8 +49,8 @@ use super::timeline::Event;
 impl Shared {
     /// Runs `work` with the network locked, and then performs the resulting actions without the
     /// lock.
-    fn turn<T>(&self, work: impl FnOnce(&mut Wire, &mut Turn) -> T) -> T {
-        let mut turn = Turn {
+    fn turn<T>(&self, work: impl FnOnce(&mut Wire, &mut DeferredActions) -> T) -> T {
+        let mut turn = DeferredActions {
             now: self.now(),
             later: Vec::new(),
             woken: Vec::new(),

@@ -20,7 +20,7 @@ use super::lock::lock;
 use super::net::wire::Wire;
 use super::rng::Chance;
 use super::time::SimTime;
-use super::timeline::{Event, Place, Timeline};
+use super::timeline::{Event, EventKey, Timeline};
 use super::trace::{Recording, Trace};
 
 /// The simulation state that the executor shares with the processes' environments.
@@ -80,7 +80,7 @@ impl Shared {
         self.now.fetch_max(at.0, Ordering::Relaxed);
     }
 
-    pub(crate) fn schedule(&self, after: Duration, event: Event) -> Place {
+    pub(crate) fn schedule(&self, after: Duration, event: Event) -> EventKey {
         lock(&self.timeline).insert(self.now() + after, event)
     }
 

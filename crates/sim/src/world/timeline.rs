@@ -23,7 +23,7 @@ pub(crate) enum Event {
 /// The position of an event in the timeline. The sequence number keeps simultaneous events in
 /// order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Place {
+pub(crate) struct EventKey {
     pub(crate) at: SimTime,
     sequence: u64,
 }
@@ -32,18 +32,18 @@ pub(crate) struct Place {
 #[derive(Default)]
 pub(crate) struct Timeline {
     sequence: u64,
-    events: BTreeMap<Place, Event>,
+    events: BTreeMap<EventKey, Event>,
 }
 
 impl Timeline {
-    pub(crate) fn insert(&mut self, at: SimTime, event: Event) -> Place {
+    pub(crate) fn insert(&mut self, at: SimTime, event: Event) -> EventKey {
         self.sequence += 1;
-        let place = Place { at, sequence: self.sequence };
+        let place = EventKey { at, sequence: self.sequence };
         self.events.insert(place, event);
         place
     }
 
-    pub(crate) fn remove(&mut self, place: Place) {
+    pub(crate) fn remove(&mut self, place: EventKey) {
         self.events.remove(&place);
     }
 

@@ -49,7 +49,7 @@ impl Rotting {
     }
 
     fn shelf(&self, inner: Box<dyn Engine>) -> Box<dyn Engine> {
-        Box::new(Shelf { inner, number: self.number, rot: self.rot.clone() })
+        Box::new(CorruptingReader { inner, number: self.number, rot: self.rot.clone() })
     }
 }
 
@@ -76,13 +76,13 @@ impl EngineFactory for Rotting {
 }
 
 /// Wraps an engine or a view of one, and corrupts its reads.
-struct Shelf<T> {
+struct CorruptingReader<T> {
     inner: T,
     number: u64,
     rot: Rot,
 }
 
-impl<T> Shelf<T> {
+impl<T> CorruptingReader<T> {
     /// The wrong value that is read instead of `value`.
     fn rotten(&self, key: &[u8], value: &Found<'_>) -> Option<Bytes> {
         let rots = self.rot.0.load(Ordering::Relaxed) == self.number && key.ends_with(KEY);
@@ -92,7 +92,7 @@ impl<T> Shelf<T> {
     }
 }
 
-impl<T: Reader> Reader for Shelf<T> {
+impl<T: Reader> Reader for CorruptingReader<T> {
     fn get(&self, key: &[u8]) -> Result<Option<Found<'_>>, EngineError> {
         let found = self.inner.get(key)?;
         Ok(found.map(|value| self.rotten(key, &value).map_or(value, Found::Given)))
@@ -117,7 +117,7 @@ impl<T: Reader> Reader for Shelf<T> {
     }
 }
 
-impl View for Shelf<Box<dyn View>> {
+impl View for CorruptingReader<Box<dyn View>> {
     fn applied(&self) -> u64 {
         self.inner.applied()
     }
@@ -131,7 +131,7 @@ impl View for Shelf<Box<dyn View>> {
     }
 }
 
-impl Engine for Shelf<Box<dyn Engine>> {
+impl Engine for CorruptingReader<Box<dyn Engine>> {
     fn put(&mut self, key: &[u8], value: Bytes) -> Result<(), EngineError> {
         self.inner.put(key, value)
     }
@@ -153,7 +153,11 @@ impl Engine for Shelf<Box<dyn Engine>> {
     }
 
     fn view(&self) -> Box<dyn View> {
-        Box::new(Shelf { inner: self.inner.view(), number: self.number, rot: self.rot.clone() })
+        Box::new(CorruptingReader {
+            inner: self.inner.view(),
+            number: self.number,
+            rot: self.rot.clone(),
+        })
     }
 
     fn reset(&mut self) {

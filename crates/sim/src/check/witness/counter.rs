@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use super::{Place, Step, is_judged, sweep};
+use super::{PositionRange, Step, is_judged, sweep};
 use crate::check::violation::Violation;
 use crate::history::{Command, Key, Operation, Outcome, Reply};
 
@@ -20,9 +20,9 @@ pub(super) fn check(key: &Key, operations: &[&Operation]) -> Vec<Violation> {
                 let evidence = format!("{operation}, though {first}");
                 violations.push(Violation::new("linearizable", evidence));
             }
-            Place::At(count)
+            PositionRange::At(count)
         } else {
-            Place::Within(count, count + 1)
+            PositionRange::Within(count, count + 1)
         };
         steps.push(Step { operation, place });
     }
@@ -51,7 +51,7 @@ fn by_itself(
 ) -> Option<Violation> {
     let mut seen: Vec<(u64, u64)> = Vec::new();
     for step in steps {
-        if let (Place::At(count) | Place::Within(count, _), Some(returned)) =
+        if let (PositionRange::At(count) | PositionRange::Within(count, _), Some(returned)) =
             (step.place, step.operation.returned)
         {
             seen.push((count, returned.order));

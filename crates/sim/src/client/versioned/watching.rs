@@ -41,14 +41,14 @@ impl Cursors {
 }
 
 /// The watchers that are open on a node. They are released when the node's process ends.
-struct Taken {
+struct OpenWatchers {
     cursors: Cursors,
     shared: Rc<Versioned>,
     /// The highest known revision when the watchers were created.
     before: i64,
 }
 
-impl Drop for Taken {
+impl Drop for OpenWatchers {
     fn drop(&mut self) {
         self.shared.free.borrow_mut().insert(0, std::mem::take(&mut self.cursors));
     }
@@ -60,7 +60,7 @@ impl Client {
             let Ok(mut stream) = self.api.watch(AclVersion::TRUSTED) else { continue };
             let Some(cursors) = self.shared.free.borrow_mut().pop() else { continue };
             let mut taken =
-                Taken { cursors, shared: Rc::clone(&self.shared), before: self.highest() };
+                OpenWatchers { cursors, shared: Rc::clone(&self.shared), before: self.highest() };
             for (id, request) in &mut taken.cursors.0 {
                 match self.below(8) {
                     0 => request.start_revision = None,
@@ -77,7 +77,7 @@ impl Client {
         }
     }
 
-    async fn listen(&self, stream: &mut dyn WatchStream, taken: &mut Taken) {
+    async fn listen(&self, stream: &mut dyn WatchStream, taken: &mut OpenWatchers) {
         loop {
             match self.below(200) {
                 // Stall for so long that the node no longer keeps a page of events for this stream.
@@ -104,7 +104,7 @@ impl Client {
         }
     }
 
-    fn hear(&self, taken: &mut Taken, notice: Notice) {
+    fn hear(&self, taken: &mut OpenWatchers, notice: Notice) {
         let (id, revision, events) = match notice {
             Notice::Created { id, revision } => {
                 match taken.cursors.0.get_mut(&id).map(|request| &mut request.start_revision) {

@@ -7,7 +7,7 @@ use crate::world::host::HostId;
 use crate::world::overlap::Overlap;
 use crate::world::rng::Chance;
 use crate::world::time::SimTime;
-use crate::world::timeline::{Event, Place, Timeline};
+use crate::world::timeline::{Event, EventKey, Timeline};
 
 const MILLION: i128 = 1_000_000;
 
@@ -28,7 +28,7 @@ pub(super) struct HostClock {
     pub(super) jumps: Overlap<i64>,
     /// The pending timers, sorted by their deadline in elapsed time.
     pub(super) timers: BTreeMap<TimerKey, Waker>,
-    armed: Option<Place>,
+    armed: Option<EventKey>,
 }
 
 impl HostClock {

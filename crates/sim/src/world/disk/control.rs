@@ -2,14 +2,14 @@
 
 use std::path::{Path, PathBuf};
 
-use super::device::{Aim, Copied, Device, Failure, Stray, Struck};
+use super::device::{ArmedFailure, Device, DiskImage, Failure, Stray, Struck};
 use crate::world::host::HostId;
 use crate::world::lock::lock;
 use crate::world::shared::Shared;
 
 /// A copy of a whole disk.
 #[derive(Clone, Debug)]
-pub struct DiskCopy(Copied);
+pub struct DiskCopy(DiskImage);
 
 /// A test's handle for inspecting one host's disk and injecting faults into it.
 #[derive(Clone, Copy)]
@@ -58,7 +58,7 @@ impl<'a> DiskControl<'a> {
     pub fn fail_in(self, dir: &Path, passing: u64, failure: Failure) {
         let prefix = dir.display().to_string();
         self.note(format_args!("{failure:?} after {passing} disk operations in {prefix}"));
-        self.with(|device| device.aim = Some(Aim { prefix, passing, failure }));
+        self.with(|device| device.aim = Some(ArmedFailure { prefix, passing, failure }));
     }
 
     /// Returns how many more operations [`DiskControl::fail_in`] lets succeed, or `None` once its

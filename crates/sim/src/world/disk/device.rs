@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use quorate_env::OpenMode;
 
-use super::inode::{Fate, Inode};
+use super::inode::{CrashOutcome, Inode};
 use super::names::{InodeId, Names};
 use crate::world::overlap::Overlap;
 use crate::world::rng::Chance;
@@ -40,7 +40,7 @@ pub(crate) struct Device {
     /// How many of the next reads will fail.
     pub(crate) failing_reads: u32,
     pub(crate) stray: Option<Stray>,
-    pub(crate) aim: Option<Aim>,
+    pub(crate) aim: Option<ArmedFailure>,
     /// For each log, the last write if it was misdirected: its inode, bytes and intended offset.
     last_strays: BTreeMap<PathBuf, (InodeId, Vec<u8>, u64)>,
     pub(crate) slow: Overlap<u32>,
@@ -74,7 +74,7 @@ pub enum Failure {
 }
 
 /// A failure that waits for an operation on certain paths.
-pub(crate) struct Aim {
+pub(crate) struct ArmedFailure {
     /// The prefix of the targeted paths.
     pub(crate) prefix: String,
     /// The number of operations on these paths that succeed before the failure.
@@ -94,7 +94,7 @@ pub(crate) struct Stray {
 
 /// The whole content of a disk.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Copied {
+pub(crate) struct DiskImage {
     names: Names,
     inodes: BTreeMap<InodeId, Inode>,
 }
@@ -103,7 +103,7 @@ pub(crate) struct Copied {
 pub(crate) struct Losses {
     writes: usize,
     names: usize,
-    fate: Fate,
+    fate: CrashOutcome,
 }
 
 impl fmt::Display for Losses {
@@ -317,12 +317,12 @@ impl Device {
     }
 
     /// Copies the durable data and the cache.
-    pub(crate) fn copy(&self) -> Copied {
-        Copied { names: self.names.clone(), inodes: self.inodes.clone() }
+    pub(crate) fn copy(&self) -> DiskImage {
+        DiskImage { names: self.names.clone(), inodes: self.inodes.clone() }
     }
 
     /// Restores the state from when `copied` was made.
-    pub(crate) fn restore(&mut self, copied: Copied) {
+    pub(crate) fn restore(&mut self, copied: DiskImage) {
         self.last_strays.clear();
         self.names = copied.names;
         self.inodes = copied.inodes;
@@ -339,7 +339,7 @@ impl Device {
 
     /// Keeps, loses or tears each unsynced change, leaving the disk as the next boot would find it.
     pub(crate) fn lose_power(&mut self) -> Losses {
-        let fate = Fate::draw(&mut self.chance);
+        let fate = CrashOutcome::draw(&mut self.chance);
         let names = self.names.lose_power(&mut self.chance, fate);
         let mut writes = 0;
         for inode in self.inodes.values_mut() {

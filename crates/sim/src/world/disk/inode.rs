@@ -19,7 +19,7 @@ enum Change {
 
 /// What a power failure does to unsynced changes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Fate {
+pub(crate) enum CrashOutcome {
     /// All changes are kept, as if the cache had just been flushed.
     Kept,
     /// All changes are lost, as if nothing had been flushed yet.
@@ -28,7 +28,7 @@ pub(crate) enum Fate {
     Mixed,
 }
 
-impl Fate {
+impl CrashOutcome {
     pub(crate) fn draw(chance: &mut Chance) -> Self {
         match chance.below(5) {
             0 => Self::Kept,
@@ -97,13 +97,13 @@ impl Inode {
     /// Models a failed sync on Linux: the pages are marked clean whether or not they were written.
     /// Readers still see them, and the next sync succeeds without writing them.
     pub(crate) fn fail_sync(&mut self, chance: &mut Chance) {
-        self.apply_by_chance(chance, Fate::Mixed);
+        self.apply_by_chance(chance, CrashOutcome::Mixed);
         self.dirty.clear();
         self.cut_to = None;
     }
 
     /// Applies a power failure, and returns the number of unsynced changes that were at risk.
-    pub(crate) fn lose_power(&mut self, chance: &mut Chance, fate: Fate) -> usize {
+    pub(crate) fn lose_power(&mut self, chance: &mut Chance, fate: CrashOutcome) -> usize {
         let endangered = self.changes.len();
         self.apply_by_chance(chance, fate);
         self.dirty.clear();
@@ -112,11 +112,11 @@ impl Inode {
         endangered
     }
 
-    fn apply_by_chance(&mut self, chance: &mut Chance, fate: Fate) {
+    fn apply_by_chance(&mut self, chance: &mut Chance, fate: CrashOutcome) {
         for change in std::mem::take(&mut self.changes) {
-            let draw = if fate == Fate::Mixed { chance.below(4) } else { 0 };
+            let draw = if fate == CrashOutcome::Mixed { chance.below(4) } else { 0 };
             match change {
-                _ if fate == Fate::Lost || draw == 1 => {}
+                _ if fate == CrashOutcome::Lost || draw == 1 => {}
                 Change::Len(len) => self.durable.set_len(len),
                 Change::Write { offset, bytes } => match draw {
                     2 => {
@@ -216,7 +216,7 @@ mod tests {
             inode.write(&[&[8; 2_000][..], &[0; 1_500]].concat(), 1_000);
             inode.sync(2);
             inode.write(&[9; 5_000], 3_000);
-            inode.lose_power(&mut chance, Fate::Lost);
+            inode.lose_power(&mut chance, CrashOutcome::Lost);
             lost.extend(inode.lose_sector(&mut chance));
             let mut bytes = vec![1; 3_000];
             assert_eq!(inode.cached.read(&mut bytes, 0), 3_000);

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::{Path, PathBuf};
 
-use super::inode::Fate;
+use super::inode::CrashOutcome;
 use crate::world::rng::Chance;
 
 /// A file's number.
@@ -191,15 +191,15 @@ impl Names {
 
     /// Applies a power failure, and returns the number of changes at risk. With a journal, a prefix
     /// of the unsynced changes survives. Without one, any subset may survive.
-    pub(crate) fn lose_power(&mut self, chance: &mut Chance, fate: Fate) -> usize {
+    pub(crate) fn lose_power(&mut self, chance: &mut Chance, fate: CrashOutcome) -> usize {
         let changes = std::mem::take(&mut self.changes);
         let in_order = chance.one_in(2).then(|| chance.index(changes.len() + 1));
         for (number, change) in changes.iter().enumerate() {
             let kept = match (fate, in_order) {
-                (Fate::Kept, _) => true,
-                (Fate::Lost, _) => false,
-                (Fate::Mixed, Some(prefix)) => number < prefix,
-                (Fate::Mixed, None) => chance.one_in(2),
+                (CrashOutcome::Kept, _) => true,
+                (CrashOutcome::Lost, _) => false,
+                (CrashOutcome::Mixed, Some(prefix)) => number < prefix,
+                (CrashOutcome::Mixed, None) => chance.one_in(2),
             };
             if kept {
                 self.durable.apply(change);

@@ -11,7 +11,7 @@ use super::event::WireEvent;
 use super::id::{ConnectionId, Side};
 use super::labelled::Label;
 use super::tap::Tap;
-use super::turn::Turn;
+use super::turn::DeferredActions;
 use super::wire::{RETRANSMIT_MAX, Wire};
 use crate::world::host::HostId;
 use crate::world::rng::fold;
@@ -88,20 +88,20 @@ impl End {
         }
     }
 
-    fn wake(&mut self, turn: &mut Turn) {
+    fn wake(&mut self, turn: &mut DeferredActions) {
         turn.wake(&mut self.reader);
         turn.wake(&mut self.writer);
     }
 
     /// Marks this end as abandoned by its process, and discards its unread bytes.
-    pub(crate) fn vanish(&mut self, turn: &mut Turn) {
+    pub(crate) fn vanish(&mut self, turn: &mut DeferredActions) {
         self.gone = true;
         self.inbox.arrived = VecDeque::new();
         turn.dropped.extend(self.reader.take());
         turn.dropped.extend(self.writer.take());
     }
 
-    fn fail(&mut self, turn: &mut Turn) {
+    fn fail(&mut self, turn: &mut DeferredActions) {
         self.error = Some(io::ErrorKind::ConnectionReset);
         self.inbox.arrived.clear();
         self.inbox.under_way.clear();
@@ -144,7 +144,7 @@ impl Connection {
 }
 
 impl Wire {
-    fn send(&mut self, turn: &mut Turn, id: ConnectionId, from: Side, packet: Packet) {
+    fn send(&mut self, turn: &mut DeferredActions, id: ConnectionId, from: Side, packet: Packet) {
         let Some(connection) = self.connections.get_mut(&id) else { return };
         let names = match &packet {
             Packet::Data(bytes) if from == Side::Dialer => connection.tap.hear(bytes).join(" "),
@@ -169,7 +169,7 @@ impl Wire {
         inbox.under_way.push_back((at, packet));
     }
 
-    pub(crate) fn deliver(&mut self, turn: &mut Turn, id: ConnectionId, side: Side) {
+    pub(crate) fn deliver(&mut self, turn: &mut DeferredActions, id: ConnectionId, side: Side) {
         let Some(connection) = self.connections.get_mut(&id) else { return };
         let (label, (this, other)) = (connection.label, connection.ends(side));
         if this.inbox.stalled {
@@ -207,7 +207,7 @@ impl Wire {
         turn.wake(&mut this.reader);
     }
 
-    pub(crate) fn reset(&mut self, turn: &mut Turn, id: ConnectionId, side: Side) {
+    pub(crate) fn reset(&mut self, turn: &mut DeferredActions, id: ConnectionId, side: Side) {
         let Some(connection) = self.connections.get_mut(&id) else { return };
         let (label, (this, other)) = (connection.label, connection.ends(side));
         if this.gone || this.error.is_some() {
@@ -223,7 +223,7 @@ impl Wire {
 
     pub(crate) fn read(
         &mut self,
-        turn: &mut Turn,
+        turn: &mut DeferredActions,
         (id, side): (ConnectionId, Side),
         waker: &Waker,
         space: usize,
@@ -260,7 +260,7 @@ impl Wire {
 
     pub(crate) fn write(
         &mut self,
-        turn: &mut Turn,
+        turn: &mut DeferredActions,
         (id, side): (ConnectionId, Side),
         waker: &Waker,
         bytes: &[u8],
@@ -304,7 +304,7 @@ impl Wire {
     }
 
     /// Shuts down the sending direction of `side`.
-    pub(crate) fn finish(&mut self, turn: &mut Turn, id: ConnectionId, side: Side) {
+    pub(crate) fn finish(&mut self, turn: &mut DeferredActions, id: ConnectionId, side: Side) {
         let Some(connection) = self.connections.get_mut(&id) else { return };
         let (this, _) = connection.ends(side);
         if !this.fin_sent && this.error.is_none() {
@@ -314,7 +314,7 @@ impl Wire {
     }
 
     /// Closes `side` when its handle is dropped. As in a real kernel, unread bytes cause a reset.
-    pub(crate) fn close(&mut self, turn: &mut Turn, id: ConnectionId, side: Side) {
+    pub(crate) fn close(&mut self, turn: &mut DeferredActions, id: ConnectionId, side: Side) {
         let Some(connection) = self.connections.get_mut(&id) else { return };
         let (this, other) = connection.ends(side);
         if this.gone {
@@ -336,7 +336,7 @@ impl Wire {
 
     /// Handles the healing of the link from `from` to `to`: each stalled connection either
     /// retransmits its bytes or is reset.
-    pub(crate) fn healed(&mut self, turn: &mut Turn, from: HostId, to: HostId) {
+    pub(crate) fn healed(&mut self, turn: &mut DeferredActions, from: HostId, to: HostId) {
         for (id, connection) in &mut self.connections {
             if self.links.is_cut(from, to, connection.label) {
                 continue;
@@ -373,7 +373,7 @@ impl Wire {
     /// Breaks the dialler's end of connections. Bytes that were already sent arrive late.
     pub(crate) fn break_late(
         &mut self,
-        turn: &mut Turn,
+        turn: &mut DeferredActions,
         (from, to): (HostId, HostId),
         late: std::time::Duration,
     ) {
@@ -396,7 +396,12 @@ impl Wire {
 
     /// Breaks the connections that `from` has opened to `to`. Their last frames will be sent again
     /// on the next one. False when there are none.
-    pub(crate) fn repeat_frames(&mut self, turn: &mut Turn, from: HostId, to: HostId) -> bool {
+    pub(crate) fn repeat_frames(
+        &mut self,
+        turn: &mut DeferredActions,
+        from: HostId,
+        to: HostId,
+    ) -> bool {
         let mut frames: BTreeMap<_, Vec<u8>> = BTreeMap::new();
         for connection in self.connections.values_mut() {
             let (dialer, acceptor) = (&mut connection.dialer, &mut connection.acceptor);
@@ -417,7 +422,7 @@ impl Wire {
     }
 
     /// Sends frames from an earlier connection again, if there are any and a frame may begin here.
-    fn repeat(&mut self, turn: &mut Turn, id: ConnectionId, link: (HostId, HostId)) {
+    fn repeat(&mut self, turn: &mut DeferredActions, id: ConnectionId, link: (HostId, HostId)) {
         let connection = self.connections.get_mut(&id);
         let Some(connection) = connection.filter(|it| it.tap.is_between_frames()) else { return };
         let Some(frames) = self.repeats.remove(&(link.0, link.1, connection.label)) else { return };
@@ -428,7 +433,7 @@ impl Wire {
     }
 
     /// Resets the last connection that `from` has opened to `to`.
-    pub(crate) fn break_last(&mut self, turn: &mut Turn, from: HostId, to: HostId) {
+    pub(crate) fn break_last(&mut self, turn: &mut DeferredActions, from: HostId, to: HostId) {
         let last = self.connections.values_mut().rfind(|connection| {
             let hosts = (connection.dialer.host, connection.acceptor.host);
             hosts == (from, to) && connection.dialer.error.is_none() && !connection.dialer.gone
@@ -440,7 +445,12 @@ impl Wire {
     }
 
     /// Resets every connection between two hosts; returns their number.
-    pub(crate) fn break_between(&mut self, turn: &mut Turn, one: HostId, two: HostId) -> u64 {
+    pub(crate) fn break_between(
+        &mut self,
+        turn: &mut DeferredActions,
+        one: HostId,
+        two: HostId,
+    ) -> u64 {
         let mut broken = 0;
         for connection in self.connections.values_mut() {
             let hosts = (connection.dialer.host, connection.acceptor.host);

@@ -9,7 +9,7 @@ use super::connection::Connection;
 use super::event::WireEvent;
 use super::id::{ConnectionId, DialId, Side};
 use super::labelled::{self, Label};
-use super::turn::Turn;
+use super::turn::DeferredActions;
 use super::wire::Wire;
 use crate::world::host::HostId;
 
@@ -34,7 +34,12 @@ pub(crate) struct Dial {
 }
 
 impl Wire {
-    pub(crate) fn dial(&mut self, turn: &mut Turn, from: HostId, addr: &str) -> io::Result<DialId> {
+    pub(crate) fn dial(
+        &mut self,
+        turn: &mut DeferredActions,
+        from: HostId,
+        addr: &str,
+    ) -> io::Result<DialId> {
         let (addr, label) = labelled::split(addr);
         let (to, port) = self.resolve(from, addr)?;
         let id = self.id();
@@ -46,7 +51,7 @@ impl Wire {
         Ok(id)
     }
 
-    pub(crate) fn syn(&mut self, turn: &mut Turn, id: DialId) {
+    pub(crate) fn syn(&mut self, turn: &mut DeferredActions, id: DialId) {
         let Some(dial) = self.dials.get_mut(&id) else { return };
         let (from, to, port, label) = (dial.from, dial.to, dial.port, dial.label);
         dial.attempts += 1;
@@ -76,7 +81,7 @@ impl Wire {
 
     fn establish(
         &mut self,
-        turn: &mut Turn,
+        turn: &mut DeferredActions,
         from: HostId,
         to: (HostId, u16),
         label: Label,
@@ -93,7 +98,7 @@ impl Wire {
         id
     }
 
-    pub(crate) fn dialed(&mut self, turn: &mut Turn, id: DialId) {
+    pub(crate) fn dialed(&mut self, turn: &mut DeferredActions, id: DialId) {
         if let Some(dial) = self.dials.get_mut(&id) {
             dial.known = true;
             turn.wake(&mut dial.waker);
@@ -102,7 +107,7 @@ impl Wire {
 
     pub(super) fn poll_dial(
         &mut self,
-        turn: &mut Turn,
+        turn: &mut DeferredActions,
         id: DialId,
         waker: &Waker,
     ) -> Poll<io::Result<ConnectionId>> {
@@ -120,7 +125,7 @@ impl Wire {
     }
 
     /// Cancels a connection attempt that the dialer has abandoned.
-    pub(super) fn give_up(&mut self, turn: &mut Turn, id: DialId) {
+    pub(super) fn give_up(&mut self, turn: &mut DeferredActions, id: DialId) {
         let Some(dial) = self.dials.remove(&id) else { return };
         turn.dropped.extend(dial.waker);
         if let Some(Ok(connection)) = dial.outcome {

@@ -9,7 +9,7 @@ use crate::world::host::HostId;
 use crate::world::time::SimTime;
 
 /// The actions that result from a network operation. They run after the network's lock is released.
-pub(crate) struct Turn {
+pub(crate) struct DeferredActions {
     pub(super) now: SimTime,
     pub(super) later: Vec<(Duration, WireEvent)>,
     pub(super) woken: Vec<Waker>,
@@ -17,7 +17,7 @@ pub(crate) struct Turn {
     pub(super) told: Vec<(HostId, String)>,
 }
 
-impl Turn {
+impl DeferredActions {
     pub(super) fn later(&mut self, after: Duration, event: WireEvent) {
         self.later.push((after, event));
     }

@@ -11,7 +11,7 @@ use super::event::WireEvent;
 use super::id::{ConnectionId, DialId, Side};
 use super::labelled::Label;
 use super::link::Links;
-use super::turn::Turn;
+use super::turn::DeferredActions;
 use crate::world::host::{HostId, Kill};
 use crate::world::rng::Chance;
 
@@ -104,7 +104,7 @@ impl Wire {
         plug.next_port
     }
 
-    pub(super) fn host_up(&mut self, turn: &mut Turn, host: HostId) {
+    pub(super) fn host_up(&mut self, turn: &mut DeferredActions, host: HostId) {
         if let Some(plug) = self.plugs.get_mut(&host) {
             plug.powered = true;
         }
@@ -121,7 +121,7 @@ impl Wire {
         }
     }
 
-    pub(super) fn host_down(&mut self, turn: &mut Turn, host: HostId, how: Kill) {
+    pub(super) fn host_down(&mut self, turn: &mut DeferredActions, host: HostId, how: Kill) {
         if let Some(plug) = self.plugs.get_mut(&host) {
             plug.powered = how == Kill::Process;
         }
