@@ -13,19 +13,19 @@ use crate::cluster::{Cluster, ENGINES, JoinMode, ON_DISK};
 use crate::http;
 
 /// The exit code and output of a `quorate` command.
-pub(crate) struct Said {
+pub(crate) struct CommandOutput {
     pub(crate) code: Option<i32>,
     pub(crate) out: Vec<u8>,
     pub(crate) err: String,
 }
 
 /// Runs the binary.
-pub(crate) fn quorate(words: &[&str]) -> Said {
+pub(crate) fn quorate(words: &[&str]) -> CommandOutput {
     quorate_with(words, b"")
 }
 
 /// Runs the binary, with `input` at its standard input.
-pub(crate) fn quorate_with(words: &[&str], input: &[u8]) -> Said {
+pub(crate) fn quorate_with(words: &[&str], input: &[u8]) -> CommandOutput {
     let mut command = crate::quorate::command(words);
     command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
     let mut child = command.spawn().unwrap();
@@ -36,7 +36,7 @@ pub(crate) fn quorate_with(words: &[&str], input: &[u8]) -> Said {
         child.wait_with_output().unwrap()
     });
     let err = String::from_utf8_lossy(&output.stderr).into_owned();
-    Said { code: output.status.code(), out: output.stdout, err }
+    CommandOutput { code: output.status.code(), out: output.stdout, err }
 }
 
 /// Runs a `quorate` command that must succeed, and returns its JSON output.

@@ -13,7 +13,7 @@ use crate::client::{Link, Outcome};
 use crate::http;
 use crate::launcher::Directory;
 use crate::patience::{LONG, check_time, say, until};
-use crate::process::{Process, Recipe, free_addr, tail};
+use crate::process::{NodeConfig, Process, free_addr, tail};
 use crate::seed;
 
 /// The time allowed for a shutdown, which transfers leadership and drains connections.
@@ -104,7 +104,7 @@ pub(crate) enum JoinMode {
 }
 
 struct Node {
-    recipe: Recipe,
+    recipe: NodeConfig,
     process: Option<Process>,
 }
 
@@ -222,19 +222,23 @@ impl Cluster {
         entrance: JoinMode,
         disk_bytes: Option<u64>,
     ) -> usize {
-        let recipe = Recipe { disk_bytes, ..self.next_recipe(name, entrance) };
+        let recipe = NodeConfig { disk_bytes, ..self.next_recipe(name, entrance) };
         self.start(recipe)
     }
 
     /// Starts one more node after applying `change` to its start configuration.
-    pub(crate) fn add_as(&mut self, entrance: JoinMode, change: impl FnOnce(&mut Recipe)) -> usize {
+    pub(crate) fn add_as(
+        &mut self,
+        entrance: JoinMode,
+        change: impl FnOnce(&mut NodeConfig),
+    ) -> usize {
         let name = format!("n{}", self.nodes.len() + 1);
         let mut recipe = self.next_recipe(&name, entrance);
         change(&mut recipe);
         self.start(recipe)
     }
 
-    fn next_recipe(&self, name: &str, entrance: JoinMode) -> Recipe {
+    fn next_recipe(&self, name: &str, entrance: JoinMode) -> NodeConfig {
         let mut flags = self.flags.clone();
         match entrance {
             JoinMode::Bootstrap => flags.push("--bootstrap".to_owned()),
@@ -243,7 +247,7 @@ impl Cluster {
         }
         flags.extend(engine_flags(self.nodes.len(), &flags));
         let directory = format!("{}-{name}", self.nodes.len() + 1);
-        Recipe {
+        NodeConfig {
             name: name.to_owned(),
             addr: free_addr(),
             data_dir: self.dir.path().join(&directory),
@@ -255,18 +259,18 @@ impl Cluster {
         }
     }
 
-    fn start(&mut self, recipe: Recipe) -> usize {
+    fn start(&mut self, recipe: NodeConfig) -> usize {
         let process = Some(recipe.start());
         self.nodes.push(Node { recipe, process });
         self.nodes.len() - 1
     }
 
-    pub(crate) fn recipe(&self, node: usize) -> &Recipe {
+    pub(crate) fn recipe(&self, node: usize) -> &NodeConfig {
         &self.nodes[node].recipe
     }
 
     /// Returns a node's start configuration. Changes take effect at the node's next start.
-    pub(crate) fn recipe_mut(&mut self, node: usize) -> &mut Recipe {
+    pub(crate) fn recipe_mut(&mut self, node: usize) -> &mut NodeConfig {
         &mut self.nodes[node].recipe
     }
 

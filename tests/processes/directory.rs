@@ -7,11 +7,11 @@ use std::process::Command;
 use crate::cluster::{Cluster, JoinMode};
 use crate::http;
 use crate::patience::{LONG, say, until};
-use crate::process::Recipe;
+use crate::process::NodeConfig;
 use crate::writer::Load;
 
 /// Starts a node that must refuse to start, and returns its log output.
-fn refused(mut recipe: Recipe, log: &str) -> String {
+fn refused(mut recipe: NodeConfig, log: &str) -> String {
     recipe.log = recipe.log.with_extension(format!("{log}.log"));
     let ended = recipe.start().wait(LONG);
     let text = recipe.log_text();

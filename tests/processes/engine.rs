@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use crate::client::{command, connect};
 use crate::cluster::{Cluster, JoinMode, ON_DISK};
 use crate::patience::{LONG, check_time, measured, say, until};
-use crate::process::Recipe;
+use crate::process::NodeConfig;
 use crate::strace::{Strace, is_permitted};
 use crate::writer::Load;
 
@@ -117,7 +117,7 @@ fn members_with_different_engines_have_one_state_and_send_it_to_each_other() {
 }
 
 /// Starts a node that must refuse to start, and returns its log output.
-fn refused(mut recipe: Recipe, log: &str) -> String {
+fn refused(mut recipe: NodeConfig, log: &str) -> String {
     recipe.log = recipe.log.with_extension(format!("{log}.log"));
     let ended = recipe.start().wait(LONG);
     let text = recipe.log_text();

@@ -25,7 +25,7 @@ use self::points::{
     ALONE, AMONG_OTHERS, ENGINE, ENGINE_AMONG_OTHERS, Map, Point, assert_complete, operation,
 };
 use self::scenario::{Scenario, pair, wait_for_the_vote};
-use self::walk::{End, FLAGS, Walk};
+use self::walk::{End, FLAGS, FailpointRun};
 use crate::patience::{measured, say};
 use crate::seed::Random;
 
@@ -40,7 +40,7 @@ const ENGINE_FLAGS: &[&str] = &["--snapshot-log-size", "1kb", "--engine", "disk"
 /// scenario reliably reaches its failpoints again. The simulator tests power failures there.
 const ONCE: &str = "log/ballast ";
 
-fn record(walk: &mut Walk, scenario: Scenario) -> BTreeMap<String, u64> {
+fn record(walk: &mut FailpointRun, scenario: Scenario) -> BTreeMap<String, u64> {
     assert_eq!(scenario.play(walk, None), End::Survived, "{scenario:?}");
     let mut arrived = walk.arrived();
     arrived.retain(|name, _| !name.starts_with(ONCE));
@@ -76,7 +76,7 @@ fn plan(map: &Map, elsewhere: &[&str], random: &mut Random) -> Vec<(Scenario, Po
     plan
 }
 
-fn walk_through(mut walk: Walk, scenarios: &[Scenario], elsewhere: &[&str]) -> Map {
+fn walk_through(mut walk: FailpointRun, scenarios: &[Scenario], elsewhere: &[&str]) -> Map {
     let started = Instant::now();
     let map: Map = scenarios.iter().map(|&it| (it, record(&mut walk, it))).collect();
     let mut random = Random::new(walk.cluster.seed());
@@ -116,7 +116,7 @@ fn a_lone_node_that_dies_at_any_disk_operation_comes_back_with_every_acknowledge
     };
     let scenarios =
         [Bootstrap, Restart, LargeRestart, Service, Leftovers, HalfBootstrapped, Rolling];
-    let map = walk_through(Walk::solo(), &scenarios, &[]);
+    let map = walk_through(FailpointRun::solo(), &scenarios, &[]);
     assert_complete(&map, ALONE, &[]);
 }
 
@@ -132,7 +132,7 @@ fn a_lone_node_that_dies_between_any_two_steps_of_its_disk_engine_comes_back() {
     use Scenario::{Bootstrap, Flushing, Restart};
     // Log truncation and the files found at startup depend on the engine, so test the log's
     // failpoints again.
-    let map = walk_through(Walk::alone(ENGINE_FLAGS), &[Bootstrap, Restart, Flushing], &[]);
+    let map = walk_through(FailpointRun::alone(ENGINE_FLAGS), &[Bootstrap, Restart, Flushing], &[]);
     assert_complete(&map, ENGINE, ALONE);
 }
 

@@ -18,7 +18,7 @@ const NOBODY: usize = usize::MAX;
 
 /// The results that the clients have observed.
 #[derive(Debug, Default)]
-struct Met {
+struct ClientResults {
     done: usize,
     /// The number of requests to the departing node that succeeded on the first retry at another
     /// node.
@@ -28,18 +28,18 @@ struct Met {
 }
 
 /// A set of clients that each use one fixed node.
-struct Crowd {
+struct PinnedClients {
     stop: Arc<AtomicBool>,
     leaving: Arc<AtomicUsize>,
-    met: Arc<Mutex<Met>>,
+    met: Arc<Mutex<ClientResults>>,
     clients: Vec<JoinHandle<BTreeMap<String, String>>>,
 }
 
-impl Crowd {
+impl PinnedClients {
     fn start(cluster: &Cluster, clients: usize) -> Self {
         let (stop, leaving) =
             (Arc::new(AtomicBool::new(false)), Arc::new(AtomicUsize::new(NOBODY)));
-        let met = Arc::new(Mutex::new(Met::default()));
+        let met = Arc::new(Mutex::new(ClientResults::default()));
         let addrs = cluster.addrs();
         let start = |number: usize| {
             let client = Loyal {
@@ -70,7 +70,7 @@ impl Crowd {
     }
 
     /// Stops the clients. Returns their results and the expected value of every key.
-    fn stop(self) -> (Met, BTreeMap<String, String>) {
+    fn stop(self) -> (ClientResults, BTreeMap<String, String>) {
         self.stop.store(true, Ordering::Relaxed);
         let written = self.clients.into_iter().flat_map(|client| client.join().unwrap()).collect();
         (std::mem::take(&mut *self.met.lock().unwrap()), written)
@@ -82,7 +82,7 @@ struct Loyal {
     home: usize,
     addrs: Vec<String>,
     leaving: Arc<AtomicUsize>,
-    met: Arc<Mutex<Met>>,
+    met: Arc<Mutex<ClientResults>>,
 }
 
 impl Loyal {
@@ -141,7 +141,7 @@ impl Loyal {
 }
 
 /// Restarts every node in turn, the leader among them.
-fn roll(cluster: &mut Cluster, crowd: &Crowd) {
+fn roll(cluster: &mut Cluster, crowd: &PinnedClients) {
     for node in 0..3 {
         crowd.leaving.store(node, Ordering::SeqCst);
         let ended = cluster.terminate(node);
@@ -165,7 +165,7 @@ fn clients_do_not_notice_a_rolling_restart_of_nodes_with_shards() {
 
 #[track_caller]
 fn is_not_noticed(mut cluster: Cluster, clients: usize) {
-    let crowd = Crowd::start(&cluster, clients);
+    let crowd = PinnedClients::start(&cluster, clients);
     crowd.go_on(500);
     let began = Instant::now();
     roll(&mut cluster, &crowd);
@@ -189,7 +189,7 @@ fn is_not_noticed(mut cluster: Cluster, clients: usize) {
 #[test]
 fn nobody_gets_an_error_from_a_transfer() {
     let cluster = Cluster::of(3);
-    let crowd = Crowd::start(&cluster, 20);
+    let crowd = PinnedClients::start(&cluster, 20);
     crowd.go_on(200);
     for round in 0..6 {
         let node = round % 3;

@@ -183,7 +183,7 @@ fn redis_exporter_reads_a_node_without_an_error() {
         .stdin(Stdio::null())
         .stderr(fs::File::create(&log).unwrap())
         .spawn();
-    let _exporter = tool::Killed(exporter.unwrap());
+    let _exporter = tool::ChildGuard(exporter.unwrap());
     let page = until("the exporter answers", LONG, || {
         http::get(&addr, "/metrics").map(|answer| answer.text()).map_err(|error| error.to_string())
     });

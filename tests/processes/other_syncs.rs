@@ -33,12 +33,12 @@ const SMALL_SNAPSHOTS: &[&str] = &["--snapshot-log-size", "16kb"];
 
 /// A client that continuously writes large values so that the log rolls over to new segments. It
 /// ignores the outcomes.
-struct Heavy {
+struct BulkWriter {
     stop: Arc<AtomicBool>,
     client: Option<JoinHandle<()>>,
 }
 
-impl Heavy {
+impl BulkWriter {
     fn on(cluster: &Cluster, node: usize) -> Self {
         let stop = Arc::new(AtomicBool::new(false));
         let (addr, stopped) = (cluster.addr(node).to_owned(), Arc::clone(&stop));
@@ -53,7 +53,7 @@ impl Heavy {
     }
 }
 
-impl Drop for Heavy {
+impl Drop for BulkWriter {
     fn drop(&mut self) {
         self.stop.store(true, Ordering::Relaxed);
         drop(self.client.take().map(JoinHandle::join));
@@ -99,7 +99,7 @@ fn dies_of_a_sync_and_comes_back(
     let fail = |process| Strace::fail_syncs(process, thread, nth);
     let strace = attached(cluster, victim, thread, fail);
     // Without large writes, the log would stay in one segment.
-    let heavy = (thread == LOG_KEEPER).then(|| Heavy::on(cluster, (victim + 1) % nodes));
+    let heavy = (thread == LOG_KEEPER).then(|| BulkWriter::on(cluster, (victim + 1) % nodes));
     ends_and_says_why(cluster, victim);
     drop((strace, heavy));
     if nodes > 1 {
@@ -365,7 +365,7 @@ const KEYS: usize = 3_000;
 
 /// A delay for the syncs of one thread, and the read latency that is acceptable during that delay.
 #[derive(Clone, Copy)]
-struct Slowness {
+struct SyncDelay {
     thread: &'static str,
     by: Duration,
     /// The number of delayed syncs during which the test keeps reading.
@@ -373,7 +373,7 @@ struct Slowness {
     read_max: Duration,
 }
 
-fn reads_stay_prompt_while_syncs_are_slow(flags: &[&str], threads: &[Slowness]) {
+fn reads_stay_prompt_while_syncs_are_slow(flags: &[&str], threads: &[SyncDelay]) {
     let mut cluster = Cluster::with_flags(1, flags);
     let value = "v".repeat(700);
     let mut link = connect(cluster.addr(0)).unwrap();
@@ -385,10 +385,10 @@ fn reads_stay_prompt_while_syncs_are_slow(flags: &[&str], threads: &[Slowness]) 
         pipe.query::<()>(&mut link).unwrap();
     }
     let load = Load::judged(&cluster, CLIENTS);
-    for &Slowness { thread, by, syncs, read_max } in threads {
+    for &SyncDelay { thread, by, syncs, read_max } in threads {
         let slow = |process| Strace::slow_syncs(process, thread, by);
         let strace = attached(&mut cluster, 0, thread, slow);
-        let heavy = (thread == LOG_KEEPER).then(|| Heavy::on(&cluster, 0));
+        let heavy = (thread == LOG_KEEPER).then(|| BulkWriter::on(&cluster, 0));
         let deadline = Instant::now() + 4 * LONG;
         let addr = cluster.addr(0).to_owned();
         let (count, slowest) =
@@ -407,7 +407,7 @@ fn reads_stay_prompt_while_syncs_are_slow(flags: &[&str], threads: &[Slowness]) 
 fn reads_do_not_wait_for_slow_syncs_of_log_files_and_snapshots() {
     if is_permitted() {
         let flags = [SMALL_SNAPSHOTS, &["--engine", "memory"]].concat();
-        let slow = |thread| Slowness { thread, by: SLOW, syncs: 3, read_max: PROMPT };
+        let slow = |thread| SyncDelay { thread, by: SLOW, syncs: 3, read_max: PROMPT };
         reads_stay_prompt_while_syncs_are_slow(&flags, &[SNAPSHOT_MAKER, LOG_KEEPER].map(slow));
     }
 }
@@ -418,7 +418,7 @@ fn reads_do_not_wait_for_slow_syncs_of_log_files_and_snapshots() {
 fn reads_do_not_wait_for_slow_syncs_of_the_disk_engine() {
     if is_permitted() {
         let by = Duration::from_millis(500);
-        let slow = |thread| Slowness { thread, by, syncs: 20, read_max: PROMPT };
+        let slow = |thread| SyncDelay { thread, by, syncs: 20, read_max: PROMPT };
         reads_stay_prompt_while_syncs_are_slow(ON_DISK, &[FLUSHER, COMPACTER].map(slow));
     }
 }

@@ -10,7 +10,7 @@ use crate::quorate::binary;
 
 /// A node's start configuration, which is reused at every restart.
 #[derive(Clone, Debug)]
-pub(crate) struct Recipe {
+pub(crate) struct NodeConfig {
     pub(crate) name: String,
     pub(crate) addr: String,
     pub(crate) data_dir: PathBuf,
@@ -31,7 +31,7 @@ pub(crate) struct Recipe {
 /// remaining arguments.
 const ENCLOSED: &str = r#"mount -t tmpfs -o size="$1" quorate-test "$2" && shift 2 && exec "$@""#;
 
-impl Recipe {
+impl NodeConfig {
     /// Sets flags from name and value pairs, replacing any existing values.
     pub(crate) fn set(&mut self, flags: &[&str]) {
         for pair in flags.chunks(2) {

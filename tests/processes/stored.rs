@@ -15,20 +15,20 @@ use std::process::Stdio;
 
 use serde_json::Value;
 
-use self::case::{Case, Kept, is_in};
+use self::case::{ArchivedNode, Case, is_in};
 use self::contents::Contents;
 use crate::backup::quorate_json;
 use crate::cluster::Cluster;
 use crate::http;
 use crate::patience::{LONG, until};
-use crate::process::{Recipe, free_addr};
+use crate::process::{NodeConfig, free_addr};
 use crate::tool;
 
 /// The engines for nodes that the tests create.
 const ENGINES: [&str; 2] = ["memory", "disk"];
 
 /// Selects `engine`. The disk engine gets a cache that is too small for the data.
-fn choose_engine(recipe: &mut Recipe, engine: &str) {
+fn choose_engine(recipe: &mut NodeConfig, engine: &str) {
     recipe.set(&["--engine", engine]);
     if engine == "disk" {
         recipe.set(&["--cache-size", "1mb"]);
@@ -64,7 +64,7 @@ fn start(case: &Case) -> Cluster {
 /// Checks that `inspect` reports the same about a stopped node's directory as the old release did.
 /// Replaying the log must produce the original digest, or a mixed-version cluster would stop on the
 /// mismatch.
-fn looks_as_it_did(case: &Case, node: &Kept) {
+fn looks_as_it_did(case: &Case, node: &ArchivedNode) {
     let dir = node.dir.to_str().unwrap();
     for part in ["log", "snapshot", "engine"] {
         let found = quorate_json(&["inspect", part, "--data-dir", dir]);

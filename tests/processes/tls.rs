@@ -193,13 +193,13 @@ fn thousands_of_clients_that_reconnect_at_once_cause_no_election() {
 
 /// The shared state of clients that reconnect repeatedly.
 #[derive(Default)]
-struct Visits {
+struct ReconnectState {
     count: AtomicUsize,
     is_over: AtomicBool,
 }
 
 /// Connects, pings and disconnects repeatedly until `is_over` is set. Returns the first error.
-async fn come_and_go(env: Env, addr: String, visits: Arc<Visits>) -> io::Result<()> {
+async fn come_and_go(env: Env, addr: String, visits: Arc<ReconnectState>) -> io::Result<()> {
     while !visits.is_over.load(Ordering::Relaxed) {
         let mut stream = env.net.connect(&addr).await?;
         for _ in 0..10 {
@@ -227,7 +227,7 @@ fn replacing_certificates_under_load_causes_no_error() {
         1,
         &["--tls", "allow", "--tls-cert", &flags[0], "--tls-key", &flags[1]],
     );
-    let (addr, visits) = (cluster.addr(0).to_owned(), Arc::new(Visits::default()));
+    let (addr, visits) = (cluster.addr(0).to_owned(), Arc::new(ReconnectState::default()));
     let clients = thread::spawn({
         let visits = Arc::clone(&visits);
         move || {

@@ -10,7 +10,7 @@ use crate::patience::{say, until};
 
 /// Whether a program succeeded, and its combined standard output and standard error.
 #[derive(Debug)]
-pub(crate) struct Said {
+pub(crate) struct ToolOutput {
     pub(crate) success: bool,
     pub(crate) text: String,
 }
@@ -54,7 +54,7 @@ fn skip(why: &str) -> bool {
 }
 
 /// Runs `command` with `input`; it must end within `limit`.
-pub(crate) fn run(command: &[&str], input: &str, limit: Duration) -> Said {
+pub(crate) fn run(command: &[&str], input: &str, limit: Duration) -> ToolOutput {
     let mut child = Command::new(command[0])
         .args(&command[1..])
         .env("PYTHONDONTWRITEBYTECODE", "1")
@@ -72,13 +72,13 @@ pub(crate) fn run(command: &[&str], input: &str, limit: Duration) -> Said {
         read_all(Box::new(child.stderr.take().unwrap())),
     ];
     let pid = child.id();
-    let guard = Killed(child);
+    let guard = ChildGuard(child);
     let mut guard = guard;
     let status = until(&format!("{command:?} (process {pid}) ends"), limit, || {
         guard.0.try_wait().unwrap().ok_or_else(|| "it still runs".to_owned())
     });
     let text = readers.map(|reader| reader.join().unwrap()).concat();
-    Said { success: status.success(), text }
+    ToolOutput { success: status.success(), text }
 }
 
 /// Runs `command`, which must succeed, and returns its output.
@@ -89,9 +89,9 @@ pub(crate) fn output_of(command: &[&str], input: &str, limit: Duration) -> Strin
 }
 
 /// A child process that is killed on drop.
-pub(crate) struct Killed(pub(crate) std::process::Child);
+pub(crate) struct ChildGuard(pub(crate) std::process::Child);
 
-impl Drop for Killed {
+impl Drop for ChildGuard {
     fn drop(&mut self) {
         // The process has usually exited already.
         drop(self.0.kill());

@@ -26,7 +26,7 @@ use quorate_sim::client::swarm::Families;
 use self::kept::Kept;
 use self::nemesis::{Nemesis, SPARES};
 use crate::patience::say;
-use crate::process::Recipe;
+use crate::process::NodeConfig;
 use crate::seed;
 use crate::sessions::Sessions;
 use crate::wall_clock;
@@ -76,7 +76,7 @@ impl Plan {
         if self.seed % 4 == 1 { Families::all() } else { Families::drawn(self.seed) }
     }
 
-    fn choose_engine(&self, node: usize, recipe: &mut Recipe) {
+    fn choose_engine(&self, node: usize, recipe: &mut NodeConfig) {
         let engine = match self.engine.as_deref() {
             Some("mixed") if node % 2 == 1 => "disk",
             Some("mixed") => "memory",

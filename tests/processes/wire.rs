@@ -15,7 +15,7 @@ use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 
 use crate::cluster::{Cluster, JoinMode};
 use crate::patience::say;
-use crate::process::Recipe;
+use crate::process::NodeConfig;
 
 const PROGRAM: &str = include_str!("wire.py");
 const PORT: u16 = 7400;
@@ -143,7 +143,7 @@ impl Wire {
     }
 
     /// Starts the next node of `cluster` on its host in this network.
-    pub(crate) fn add(&self, cluster: &mut Cluster, change: impl FnOnce(&mut Recipe)) -> usize {
+    pub(crate) fn add(&self, cluster: &mut Cluster, change: impl FnOnce(&mut NodeConfig)) -> usize {
         let node = cluster.addrs().len();
         let entrance = if node == 0 { JoinMode::Bootstrap } else { JoinMode::Join };
         cluster.add_as(entrance, |recipe| {
@@ -153,7 +153,7 @@ impl Wire {
     }
 
     /// Configures a node to run on `host`.
-    pub(crate) fn place(&self, host: usize, recipe: &mut Recipe) {
+    pub(crate) fn place(&self, host: usize, recipe: &mut NodeConfig) {
         recipe.addr = format!("10.99.0.{}:{PORT}", host + 1);
         recipe.wrapper = vec!["nsenter".to_owned(), format!("--net={}", self.namespace(host))];
         recipe.flags.extend(FLAGS.iter().map(|&flag| flag.to_owned()));

@@ -29,7 +29,7 @@ const PAUSE: Duration = Duration::from_millis(5);
 
 /// The outcome of the write to a key that is written only once.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Fate {
+enum WriteOutcome {
     Acknowledged,
     NotApplied,
     Unknown,
@@ -52,7 +52,7 @@ impl Register {
 /// A client's record of its writes and their outcomes.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Ledger {
-    once: Vec<(String, String, Fate)>,
+    once: Vec<(String, String, WriteOutcome)>,
     registers: Vec<(String, Register)>,
     /// The counter values that acknowledged increments have returned.
     counted: Vec<i64>,
@@ -260,9 +260,9 @@ impl Client {
         let key = format!("load:once:{}:{step}", self.number);
         let value = format!("{}:{step}:{:x}", self.number, self.random.next());
         let fate = match self.write::<String>(&["SET", &key, &value]) {
-            Outcome::Done(_) => Fate::Acknowledged,
-            Outcome::NotApplied(_) => Fate::NotApplied,
-            Outcome::Unknown(_) | Outcome::Lost(_) => Fate::Unknown,
+            Outcome::Done(_) => WriteOutcome::Acknowledged,
+            Outcome::NotApplied(_) => WriteOutcome::NotApplied,
+            Outcome::Unknown(_) | Outcome::Lost(_) => WriteOutcome::Unknown,
         };
         self.ledger.once.push((key, value, fate));
     }
@@ -319,9 +319,9 @@ impl Ledger {
             "{} single writes acknowledged, {} not applied, {} unknown; {} increments, {} perhaps; \
              {} reads checked under load; of all writes nodes refused {} and doubted {}, {} connections \
              were lost",
-            of(Fate::Acknowledged),
-            of(Fate::NotApplied),
-            of(Fate::Unknown),
+            of(WriteOutcome::Acknowledged),
+            of(WriteOutcome::NotApplied),
+            of(WriteOutcome::Unknown),
             self.counted.len(),
             self.counted_perhaps,
             self.reads,
@@ -335,14 +335,15 @@ impl Ledger {
     #[track_caller]
     pub(crate) fn applied_but_lost(&self, cluster: &Cluster) -> usize {
         let node = cluster.leader();
-        let unknown = self.once.iter().filter(|(_, _, fate)| *fate == Fate::Unknown);
+        let unknown = self.once.iter().filter(|(_, _, fate)| *fate == WriteOutcome::Unknown);
         unknown.filter(|(key, ..)| cluster.ask::<i64>(node, &["EXISTS", key]) == 1).count()
     }
 
     /// Counts the acknowledged one-time writes that are missing on `node`.
     #[track_caller]
     pub(crate) fn missing(&self, cluster: &Cluster, node: usize) -> usize {
-        let acknowledged = self.once.iter().filter(|(_, _, fate)| *fate == Fate::Acknowledged);
+        let acknowledged =
+            self.once.iter().filter(|(_, _, fate)| *fate == WriteOutcome::Acknowledged);
         acknowledged
             .filter(|(key, value, _)| {
                 cluster.ask::<Option<String>>(node, &["GET", key]).as_ref() != Some(value)
@@ -371,9 +372,9 @@ impl Ledger {
             assert_eq!(values.len(), chunk.len());
             for ((key, value, fate), found) in chunk.iter().zip(values) {
                 let fits = match fate {
-                    Fate::Acknowledged => found.as_ref() == Some(value),
-                    Fate::NotApplied => found.is_none(),
-                    Fate::Unknown => found.is_none() || found.as_ref() == Some(value),
+                    WriteOutcome::Acknowledged => found.as_ref() == Some(value),
+                    WriteOutcome::NotApplied => found.is_none(),
+                    WriteOutcome::Unknown => found.is_none() || found.as_ref() == Some(value),
                 };
                 let name = &cluster.recipe(node).name;
                 assert!(fits, "{name}: {key} = {value} was {fate:?}, but is {found:?}");

@@ -1,7 +1,7 @@
 //! Runs Debian's `etcdctl` against a test cluster in the way that operators' scripts do.
 
 use crate::patience::LONG;
-use crate::tool::{self, Said};
+use crate::tool::{self, ToolOutput};
 
 pub(super) struct Etcdctl(String);
 
@@ -11,7 +11,7 @@ impl Etcdctl {
         tool::is_there(&["etcdctl", "version"]).then(|| Self(format!("--endpoints={addr}")))
     }
 
-    fn run(&self, line: &str) -> Said {
+    fn run(&self, line: &str) -> ToolOutput {
         let own = ["etcdctl", &self.0, "--command-timeout=30s", "--dial-timeout=30s"];
         tool::run(&Vec::from_iter(own.into_iter().chain(line.split(' '))), "", 2 * LONG)
     }

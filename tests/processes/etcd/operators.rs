@@ -14,7 +14,7 @@ use crate::cluster::{Cluster, JoinMode};
 use crate::import::servers::free_port;
 use crate::patience::{LONG, until};
 use crate::tls::file;
-use crate::tool::Killed;
+use crate::tool::ChildGuard;
 use crate::wire::{Rule, Wire};
 use crate::{alarms, http, quorate, tool};
 
@@ -235,7 +235,7 @@ fn no_session_loses_its_lease_while_a_follower_is_cut_off() {
             let mut command = Command::new("etcdctl");
             command.args(["--endpoints", &cluster.addrs().join(","), "--dial-timeout=30s", "lock"]);
             command.args([format!("--ttl={}", TTL.as_secs()), format!("locks/{number}")]);
-            Killed(command.stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap())
+            ChildGuard(command.stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap())
         };
         let _holders = Vec::from_iter((0..SESSIONS).map(hold));
         let held = || etcdctl.done("get --prefix --keys-only locks/").matches("locks/").count();

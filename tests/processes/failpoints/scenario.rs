@@ -4,7 +4,7 @@
 use std::fs;
 
 use super::points::Point;
-use super::walk::{End, MEDIUM_BYTES, Walk};
+use super::walk::{End, FailpointRun, MEDIUM_BYTES};
 use crate::client::{Link, Outcome};
 use crate::cluster::{Cluster, JoinMode};
 use crate::patience::{LONG, say, until};
@@ -46,7 +46,7 @@ pub(super) enum Scenario {
 }
 
 impl Scenario {
-    pub(super) fn play(self, walk: &mut Walk, point: Option<&Point>) -> End {
+    pub(super) fn play(self, walk: &mut FailpointRun, point: Option<&Point>) -> End {
         walk.arm(point);
         match self {
             Self::Bootstrap | Self::Leftovers | Self::HalfBootstrapped => {
@@ -58,7 +58,7 @@ impl Scenario {
                     _ => {}
                 }
                 walk.cluster.restart(walk.victim);
-                survived(walk, &[Walk::wait_until_it_serves, |walk| walk.write_some(3)])
+                survived(walk, &[FailpointRun::wait_until_it_serves, |walk| walk.write_some(3)])
             }
             Self::Restart | Self::LargeRestart => {
                 // Write this load in the run before the one in which the failpoint is armed.
@@ -73,18 +73,18 @@ impl Scenario {
                 assert_eq!(load, [End::Survived; 3]);
                 walk.arm(point);
                 walk.restart_now();
-                survived(walk, &[Walk::wait_until_it_serves, |walk| walk.write_some(3)])
+                survived(walk, &[FailpointRun::wait_until_it_serves, |walk| walk.write_some(3)])
             }
             Self::Service => {
                 walk.restart_now();
                 survived(
                     walk,
                     &[
-                        Walk::wait_until_it_serves,
-                        Walk::lighten,
+                        FailpointRun::wait_until_it_serves,
+                        FailpointRun::lighten,
                         |walk| walk.write_some(30),
                         |walk| walk.write_heavily(30 * MEDIUM_BYTES, MEDIUM_BYTES),
-                        Walk::wait_for_a_snapshot,
+                        FailpointRun::wait_for_a_snapshot,
                     ],
                 )
             }
@@ -93,15 +93,18 @@ impl Scenario {
                 survived(
                     walk,
                     &[
-                        Walk::wait_until_it_serves,
+                        FailpointRun::wait_until_it_serves,
                         |walk| walk.write_heavily(ROLL_BYTES, HEAVY_BYTES),
-                        Walk::wait_for_a_snapshot,
+                        FailpointRun::wait_for_a_snapshot,
                     ],
                 )
             }
             Self::Flushing => {
                 walk.restart_now();
-                survived(walk, &[Walk::wait_until_it_serves, Walk::write_until_flushed_often])
+                survived(
+                    walk,
+                    &[FailpointRun::wait_until_it_serves, FailpointRun::write_until_flushed_often],
+                )
             }
             Self::Joining => joining(walk),
             Self::LeftBehind => left_behind(walk),
@@ -111,19 +114,19 @@ impl Scenario {
 }
 
 /// Runs `steps` in order, and stops early if the node dies.
-pub(super) fn survived(walk: &mut Walk, steps: &[fn(&mut Walk) -> End]) -> End {
+pub(super) fn survived(walk: &mut FailpointRun, steps: &[fn(&mut FailpointRun) -> End]) -> End {
     let died = steps.iter().any(|step| step(walk) == End::Died);
     if died { End::Died } else { End::Survived }
 }
 
 /// Starts two members, truncates their logs, and then adds a third member as the victim.
-pub(super) fn pair(flags: &[&str]) -> Walk {
+pub(super) fn pair(flags: &[&str]) -> FailpointRun {
     let mut cluster = Cluster::with_flags(2, flags);
     say(&format!("again: {}", cluster.again()));
     leave_behind(&cluster);
     let victim = cluster.add(JoinMode::Join);
     cluster.wait_for_voters(3);
-    let mut walk = Walk::of(cluster, victim);
+    let mut walk = FailpointRun::of(cluster, victim);
     assert_eq!(walk.write_some(20), End::Survived);
     walk
 }
@@ -151,7 +154,7 @@ pub(super) fn leave_behind(cluster: &Cluster) {
 }
 
 /// Removes the victim from the cluster, and joins a new node as its replacement.
-pub(super) fn joining(walk: &mut Walk) -> End {
+pub(super) fn joining(walk: &mut FailpointRun) -> End {
     let variables = walk.cluster.recipe(walk.victim).variables.clone();
     walk.cluster.kill(&[walk.victim]);
     let body = format!(r#"{{"addr":"{}"}}"#, walk.cluster.addr(walk.victim));
@@ -167,7 +170,7 @@ pub(super) fn joining(walk: &mut Walk) -> End {
     wait_for_the_vote(walk)
 }
 
-pub(super) fn wait_for_the_vote(walk: &mut Walk) -> End {
+pub(super) fn wait_for_the_vote(walk: &mut FailpointRun) -> End {
     let name = walk.cluster.recipe(walk.victim).name.clone();
     let victim = walk.victim;
     let end = walk.wait_for("the node has a vote", |cluster| {
@@ -182,19 +185,19 @@ pub(super) fn wait_for_the_vote(walk: &mut Walk) -> End {
     if end == End::Died { End::Died } else { walk.write_some(3) }
 }
 
-pub(super) fn left_behind(walk: &mut Walk) -> End {
+pub(super) fn left_behind(walk: &mut FailpointRun) -> End {
     walk.cluster.kill(&[walk.victim]);
     leave_behind(&walk.cluster);
     walk.cluster.restart(walk.victim);
     survived(
         walk,
-        &[Walk::wait_until_it_serves, Walk::wait_for_the_old_state_to_go, |walk| {
+        &[FailpointRun::wait_until_it_serves, FailpointRun::wait_for_the_old_state_to_go, |walk| {
             walk.write_some(3)
         }],
     )
 }
 
-pub(super) fn damage(walk: &mut Walk) -> End {
+pub(super) fn damage(walk: &mut FailpointRun) -> End {
     let steps = walk.write_some(20);
     assert_eq!(steps, End::Survived);
     walk.cluster.kill(&[walk.victim]);

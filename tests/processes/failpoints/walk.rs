@@ -23,7 +23,7 @@ pub(super) const FLUSHES: usize = 18;
 
 /// The outcomes of the writes so far.
 #[derive(Default)]
-pub(super) struct Book {
+pub(super) struct WriteLedger {
     pub(super) acknowledged: BTreeMap<String, String>,
     /// Keys of writes that were not applied.
     pub(super) refused: Vec<String>,
@@ -31,10 +31,10 @@ pub(super) struct Book {
 }
 
 /// The state of a failpoint test: the cluster, the node to kill, and the writes to verify.
-pub(super) struct Walk {
+pub(super) struct FailpointRun {
     pub(super) cluster: Cluster,
     pub(super) victim: usize,
-    pub(super) book: Book,
+    pub(super) book: WriteLedger,
     pub(super) arrivals: PathBuf,
     pub(super) lives: usize,
     /// The number of acknowledged values that were verified after a crash.
@@ -50,7 +50,7 @@ pub(super) enum End {
     Survived,
 }
 
-impl Walk {
+impl FailpointRun {
     pub(super) fn solo() -> Self {
         Self::alone(FLAGS)
     }
@@ -65,7 +65,15 @@ impl Walk {
 
     pub(super) fn of(cluster: Cluster, victim: usize) -> Self {
         let arrivals = cluster.dir().join("arrivals");
-        Self { cluster, victim, book: Book::default(), arrivals, lives: 0, found: 0, began_at: 0 }
+        Self {
+            cluster,
+            victim,
+            book: WriteLedger::default(),
+            arrivals,
+            lives: 0,
+            found: 0,
+            began_at: 0,
+        }
     }
 
     /// Configures the victim's next run to crash at `point`, or without a `point` to record the
@@ -290,12 +298,12 @@ impl Walk {
     }
 }
 
-impl Walk {
+impl FailpointRun {
     pub(super) fn clear(&mut self) {
         let dir = &self.cluster.recipe(self.victim).data_dir;
         fs::remove_dir_all(dir).unwrap();
         fs::create_dir(dir).unwrap();
-        self.book = Book::default();
+        self.book = WriteLedger::default();
     }
 
     pub(super) fn leave(&self, file: &str) {

@@ -18,7 +18,7 @@ use crate::client::{command, connect};
 use crate::cluster::{Cluster, ENGINES};
 use crate::patience::{LONG, until};
 use crate::quorate;
-use crate::tool::Killed;
+use crate::tool::ChildGuard;
 
 const MARK: &str = "hold-here";
 
@@ -178,23 +178,23 @@ fn a_wrong_source_key_or_flag_changes_nothing() {
 
 /// What a proxy does with the block that it has held.
 #[derive(PartialEq)]
-enum Then {
+enum ProxyAction {
     Pass,
     /// The proxy forwards the block to the node, but drops the reply.
     LoseAnswer,
 }
 
 /// An import through a proxy that holds back the first block containing [`MARK`].
-struct Held {
+struct StalledImport {
     import: Import,
-    then: Sender<Then>,
+    then: Sender<ProxyAction>,
 }
 
 /// Forwards the requests of one connection to the node.
 fn pass(
     mut client: TcpStream,
     node: &str,
-    hold: &mut Option<(Sender<()>, Receiver<Then>)>,
+    hold: &mut Option<(Sender<()>, Receiver<ProxyAction>)>,
 ) -> io::Result<()> {
     let mut server = TcpStream::connect(node)?;
     let (mut from, mut to) = (server.try_clone()?, client.try_clone()?);
@@ -213,8 +213,8 @@ fn pass(
         if let Some((held, then)) = hold.take_if(|_| has_mark) {
             held.send(()).unwrap();
             match then.recv() {
-                Ok(Then::Pass) => {}
-                Ok(Then::LoseAnswer) => {
+                Ok(ProxyAction::Pass) => {}
+                Ok(ProxyAction::LoseAnswer) => {
                     let mut blind = TcpStream::connect(node)?;
                     blind.write_all(&[&seen[..], b"QUIT\r\n"].concat())?;
                     blind.read_to_end(&mut Vec::new())?;
@@ -227,7 +227,7 @@ fn pass(
     }
 }
 
-impl Held {
+impl StalledImport {
     fn start(cluster: &Cluster, args: &[&str]) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let (addr, node) = (listener.local_addr().unwrap().to_string(), cluster.addr(0).to_owned());
@@ -242,7 +242,7 @@ impl Held {
         Self { import, then }
     }
 
-    fn then(self, then: Then) -> Import {
+    fn then(self, then: ProxyAction) -> Import {
         self.then.send(then).unwrap();
         self.import
     }
@@ -265,9 +265,9 @@ fn a_key_that_a_client_writes_just_before_the_import_does_is_left_alone() {
     let file = backup(&cluster, "backup", &[]);
     tell(&cluster, "FLUSHALL");
     for (pattern, write) in [("?", "SET a new; SET b new"), ("long", "SET long new")] {
-        let held = Held::start(&cluster, &[&file, "--missing", "--match", pattern]);
+        let held = StalledImport::start(&cluster, &[&file, "--missing", "--match", pattern]);
         tell(&cluster, write);
-        let said = held.then(Then::Pass).succeeds();
+        let said = held.then(ProxyAction::Pass).succeeds();
         assert!(said.contains(&format!("\"left_alone\": {}", write.split(';').count())), "{said}");
     }
     assert_eq!(cluster.ask::<Vec<String>>(0, &["MGET", "a", "b", "long"]), ["new"; 3]);
@@ -282,7 +282,7 @@ fn an_interrupted_import_of_a_large_key_never_exposes_or_leaves_partial_data() {
     let length = || cluster.ask::<u64>(0, &["LLEN", "long"]);
     tell(&cluster, "LTRIM long 0 0");
     let halfway = || {
-        let held = Held::start(&cluster, &[&file, "--merge"]);
+        let held = StalledImport::start(&cluster, &[&file, "--merge"]);
         assert_eq!((temporary_keys(&cluster).len(), length()), (1, 1));
         assert!(scratch_dirs(&cluster).is_empty(), "the keys wait in a file without a name");
         held
@@ -294,19 +294,19 @@ fn an_interrupted_import_of_a_large_key_never_exposes_or_leaves_partial_data() {
 
     let held = halfway();
     held.import.signal(Signal::INT);
-    held.then(Then::Pass).fails_with(&["stopped by a signal", "0 keys were restored"]);
+    held.then(ProxyAction::Pass).fails_with(&["stopped by a signal", "0 keys were restored"]);
     is_left_with(1);
 
     let held = halfway();
     cluster.tell(0, &["DEL", &temporary_keys(&cluster)[0]]);
-    held.then(Then::Pass).fails_with(&["\"long\"", "its temporary key was flushed"]);
+    held.then(ProxyAction::Pass).fails_with(&["\"long\"", "its temporary key was flushed"]);
     is_left_with(1);
 
     drop(halfway());
     let time_left: i64 = cluster.ask(0, &["TTL", &temporary_keys(&cluster)[0]]);
     assert!((1..=120).contains(&time_left), "{time_left}");
     // This import finds the leftovers of the killed import.
-    halfway().then(Then::LoseAnswer).succeeds();
+    halfway().then(ProxyAction::LoseAnswer).succeeds();
     is_left_with(60_000);
     assert_eq!(cluster.ask::<i64>(0, &["TTL", "long"]), -1);
 }
@@ -330,7 +330,7 @@ fn an_unpacked_backup_is_private_and_is_removed_on_a_signal_or_by_the_next_impor
     let loading = || {
         let mut command = quorate::command(&["import", "-", "--check", "--addr", cluster.addr(0)]);
         let child =
-            Killed(command.current_dir(cluster.dir()).stdin(Stdio::piped()).spawn().unwrap());
+            ChildGuard(command.current_dir(cluster.dir()).stdin(Stdio::piped()).spawn().unwrap());
         let dir = until("it waits for the backup", LONG, || {
             scratch_dirs(&cluster)
                 .pop()

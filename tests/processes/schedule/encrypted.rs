@@ -153,7 +153,7 @@ fn a_new_key_makes_a_backup_due_and_no_request_changes_or_shows_it() {
     assert!(told.contains(&key) && told.contains(&new_id) && !told.contains("AGE-SECRET"));
 
     let without =
-        |recipe: &mut crate::process::Recipe| recipe.flags.retain(|it| it != KEY && *it != key);
+        |recipe: &mut crate::process::NodeConfig| recipe.flags.retain(|it| it != KEY && *it != key);
     cluster.add_as(JoinMode::Join, without);
     cluster.wait_until_ready();
     let doctor = quorate::run(&["doctor", "--addr", &addr]);

@@ -13,7 +13,7 @@ use tempfile::TempDir;
 
 use crate::import::servers::free_port;
 use crate::patience::{LONG, until};
-use crate::tool::{self, Killed};
+use crate::tool::{self, ChildGuard};
 
 pub(super) const KEY: &str = "the-key";
 pub(super) const SECRET: &str = "the/secret+of+the+test";
@@ -27,7 +27,7 @@ pub(super) fn certificate(name: &str) -> String {
 /// An `rclone serve s3` process that serves a local directory and makes no outgoing connections.
 pub(super) struct Server {
     pub(super) addr: String,
-    _process: Killed,
+    _process: ChildGuard,
     dir: TempDir,
 }
 
@@ -45,7 +45,7 @@ impl Server {
         command.args(["serve", "s3", "root", "--config", "", "--cache-dir", "cache"]).args(flags);
         command.args(["--addr", &addr, "--auth-key", &format!("{KEY},{SECRET}")]);
         command.current_dir(dir.path()).stdin(Stdio::null()).stderr(Stdio::null());
-        let server = Self { addr, _process: Killed(command.spawn().unwrap()), dir };
+        let server = Self { addr, _process: ChildGuard(command.spawn().unwrap()), dir };
         until("rclone listens", LONG, || {
             TcpStream::connect(&server.addr).map_err(|error| error.to_string())
         });

@@ -17,7 +17,7 @@ use super::{contents, fill, metric, names, only_has, restored, shown};
 use crate::cluster::Cluster;
 use crate::patience::{LONG, until};
 use crate::quorate;
-use crate::tool::Killed;
+use crate::tool::ChildGuard;
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Fault {
@@ -193,7 +193,7 @@ fn while_s3_stalls_the_node_is_read_and_no_upload_outlives_a_signal_or_the_next_
         let home = home(&proxy.endpoint);
         let mut command = backup("create", &home, &proxy.endpoint);
         let mut child =
-            Killed(command.args(["--addr", &addr]).stderr(Stdio::null()).spawn().unwrap());
+            ChildGuard(command.args(["--addr", &addr]).stderr(Stdio::null()).spawn().unwrap());
         let held = until("the upload stalls", LONG, || proxy.held().ok_or("not yet".to_owned()));
         let is_fetched = || fetched.is_finished().then_some(()).ok_or("not yet".to_owned());
         until("the backup is fetched", LONG, is_fetched);

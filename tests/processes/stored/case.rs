@@ -27,7 +27,7 @@ pub(super) struct Case {
 }
 
 /// A node whose data directory is in the archive.
-pub(super) struct Kept {
+pub(super) struct ArchivedNode {
     pub(super) name: String,
     pub(super) engine: String,
     pub(super) dir: PathBuf,
@@ -74,19 +74,19 @@ impl Case {
         self.dir.path()
     }
 
-    fn kept(&self, name: &Value, engine: &Value, inspect: Value) -> Kept {
+    fn kept(&self, name: &Value, engine: &Value, inspect: Value) -> ArchivedNode {
         let text = |value: &Value| value.as_str().unwrap().to_owned();
         let dir = self.dir().join(text(name));
-        Kept { name: text(name), engine: text(engine), dir, inspect }
+        ArchivedNode { name: text(name), engine: text(engine), dir, inspect }
     }
 
-    pub(super) fn nodes(&self) -> Vec<Kept> {
+    pub(super) fn nodes(&self) -> Vec<ArchivedNode> {
         let nodes = self.facts["nodes"].as_array().unwrap().iter();
         nodes.map(|it| self.kept(&it["name"], &it["engine"], it["inspect"].clone())).collect()
     }
 
     /// The nodes that were permanently removed from their cluster.
-    pub(super) fn removed(&self) -> Vec<Kept> {
+    pub(super) fn removed(&self) -> Vec<ArchivedNode> {
         let removed = self.facts["refused"].as_array().unwrap().iter();
         removed.map(|it| self.kept(&it[0], &it[1], Value::Null)).collect()
     }
@@ -114,7 +114,7 @@ impl Case {
     }
 }
 
-impl Kept {
+impl ArchivedNode {
     /// Compares `found`, the output of `quorate inspect` for `part`, with the recorded output.
     /// Additional fields are not differences.
     pub(super) fn differences(&self, part: &str, found: &Value) -> Vec<String> {

@@ -24,7 +24,7 @@ const TAIL: &str = "tail%3Ax";
 
 /// The recorded properties of a key.
 #[derive(Clone, Debug, PartialEq, Eq)]
-struct Held {
+struct KeyProperties {
     bytes: u64,
     sha256: String,
     encoding: String,
@@ -36,7 +36,7 @@ struct Held {
 /// The keys of a node, by database and name.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Contents {
-    keys: BTreeMap<(u8, String), Held>,
+    keys: BTreeMap<(u8, String), KeyProperties>,
     /// The last number that was acknowledged to the writer.
     tail: u64,
 }
@@ -64,7 +64,7 @@ impl Contents {
     pub(super) fn parse(rows: &Value, tail: &Value) -> Self {
         let text = |value: &Value| value.as_str().map(str::to_owned);
         let keys = rows.as_array().unwrap().iter().map(|row| {
-            let held = Held {
+            let held = KeyProperties {
                 bytes: row[2].as_u64().unwrap(),
                 sha256: text(&row[3]).unwrap(),
                 encoding: text(&row[4]).unwrap(),
@@ -111,7 +111,7 @@ impl Contents {
         assert_eq!(answers.len(), keys.len());
         for (key, (value, deadline_ms, encoding)) in keys.iter().zip(answers) {
             let (bytes, sha256) = (value.len() as u64, hash(&value));
-            let held = Held { bytes, sha256, encoding, deadline_ms, revision: None };
+            let held = KeyProperties { bytes, sha256, encoding, deadline_ms, revision: None };
             self.keys.insert((database, name_of(key)), held);
         }
     }
@@ -155,7 +155,7 @@ impl Contents {
     }
 }
 
-impl Held {
+impl KeyProperties {
     fn is_like(&self, other: &Self) -> bool {
         let facts = |it: &Self| (it.bytes, it.sha256.clone(), it.encoding.clone(), it.deadline_ms);
         let both_known = self.revision.is_some() && other.revision.is_some();

@@ -7,10 +7,10 @@ use std::time::{Duration, Instant};
 use super::Plan;
 use super::fault::{ALWAYS, Act, Fault, OF_CLOCKS, OF_DISKS, OF_MEMBERS, ON_WIRES};
 use super::operator::{Operator, Order, Verdict};
-use super::roster::{Part, Roster};
+use super::roster::{MemberState, Roster};
 use crate::cluster::{Cluster, JoinMode};
 use crate::patience::{LONG, measured, until};
-use crate::process::Recipe;
+use crate::process::NodeConfig;
 use crate::seed::Random;
 use crate::strace::{
     self, COMPACTER, FLUSHER, LOG_KEEPER, LOG_WRITER, SNAPSHOT_MAKER, SNAPSHOT_RECEIVER, Strace,
@@ -48,7 +48,7 @@ const NAME_USED: &str = "names are never given twice";
 
 /// The faults that currently affect one node.
 #[derive(Default)]
-struct Patient {
+struct NodeFaults {
     clock: Option<WallClock>,
     wrong_clock: bool,
     paused: bool,
@@ -61,7 +61,7 @@ struct Patient {
 pub(super) struct Nemesis<'a> {
     pub(super) cluster: Cluster,
     wire: Option<&'a mut Wire>,
-    patients: Vec<Patient>,
+    patients: Vec<NodeFaults>,
     pub(super) roster: Roster,
     operators: Vec<Operator>,
     random: Random,
@@ -88,7 +88,7 @@ impl<'a> Nemesis<'a> {
         for node in 0..plan.nodes + SPARES {
             let name = format!("n{}", node + 1);
             let clock = library.map(|library| WallClock::new(cluster.dir(), &name, library));
-            let change = |recipe: &mut Recipe| {
+            let change = |recipe: &mut NodeConfig| {
                 recipe.variables = clock.as_ref().map_or_else(Vec::new, WallClock::variables);
                 plan.choose_engine(node, recipe);
                 if let Some(wire) = &wire {
@@ -102,8 +102,11 @@ impl<'a> Nemesis<'a> {
                 cluster.plan(&[]);
                 change(cluster.recipe_mut(node));
             }
-            roster.add(&name, if node < plan.nodes { Part::Member } else { Part::Spare });
-            patients.push(Patient { clock, ..Patient::default() });
+            roster.add(
+                &name,
+                if node < plan.nodes { MemberState::Member } else { MemberState::Spare },
+            );
+            patients.push(NodeFaults { clock, ..NodeFaults::default() });
         }
         cluster.wait_for_voters(plan.nodes);
         let mut kinds = [ALWAYS, OF_MEMBERS].concat();
@@ -369,7 +372,7 @@ impl<'a> Nemesis<'a> {
         let node = self.roster.spare()?;
         let vacancy = self.roster.vacancy().filter(|&old| !self.runs(old));
         if let Some(old) = vacancy.filter(|_| self.random.below(2) == 0) {
-            let Recipe { addr, wrapper, .. } = self.cluster.recipe(old).clone();
+            let NodeConfig { addr, wrapper, .. } = self.cluster.recipe(old).clone();
             let recipe = self.cluster.recipe_mut(node);
             (recipe.addr, recipe.wrapper) = (addr, wrapper);
             self.roster.evict(old, node);

@@ -61,7 +61,7 @@ pub(super) enum Verdict {
 
 /// The state shared with the operator's thread: the node addresses and the operator's observations.
 #[derive(Debug, Default)]
-struct Desk {
+struct OperatorState {
     /// Name and address of each node.
     nodes: Vec<(String, String)>,
     /// The addresses to which the operator sends requests.
@@ -77,7 +77,7 @@ struct Desk {
 pub(super) struct Operator {
     orders: mpsc::Sender<Order>,
     verdicts: mpsc::Receiver<(Order, Verdict)>,
-    desk: Arc<Mutex<Desk>>,
+    desk: Arc<Mutex<OperatorState>>,
     current: Option<Order>,
     stop: Arc<AtomicBool>,
 }
@@ -92,7 +92,7 @@ enum Answer {
 }
 
 struct Shift {
-    desk: Arc<Mutex<Desk>>,
+    desk: Arc<Mutex<OperatorState>>,
     random: Random,
     stop: Arc<AtomicBool>,
 }

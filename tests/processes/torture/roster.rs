@@ -6,7 +6,7 @@ use crate::cluster::Status;
 
 /// A node's membership state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Part {
+pub(super) enum MemberState {
     /// Not started yet.
     Spare,
     /// Started, and about to join.
@@ -33,7 +33,7 @@ enum Vote {
 #[derive(Clone, Debug)]
 struct Entry {
     name: String,
-    part: Part,
+    part: MemberState,
     vote: Vote,
     /// An operator is promoting or demoting the node.
     moving: bool,
@@ -50,7 +50,7 @@ struct Entry {
 pub(super) struct Roster(Vec<Entry>);
 
 impl Roster {
-    pub(super) fn add(&mut self, name: &str, part: Part) {
+    pub(super) fn add(&mut self, name: &str, part: MemberState) {
         let host = self.0.len();
         let (name, vote) = (name.to_owned(), Vote::Given);
         self.0.push(Entry { name, part, vote, moving: false, host, knows: false, evicted: false });
@@ -65,68 +65,75 @@ impl Roster {
     }
 
     pub(super) fn spare(&self) -> Option<usize> {
-        self.with(|entry| entry.part == Part::Spare).first().copied()
+        self.with(|entry| entry.part == MemberState::Spare).first().copied()
     }
 
     /// The members that no operator is removing or replacing.
     pub(super) fn members(&self) -> Vec<usize> {
-        self.with(|entry| entry.part == Part::Member)
+        self.with(|entry| entry.part == MemberState::Member)
     }
 
     /// The members that no operation in progress affects.
     pub(super) fn at_rest(&self) -> Vec<usize> {
-        self.with(|entry| entry.part == Part::Member && !entry.moving)
+        self.with(|entry| entry.part == MemberState::Member && !entry.moving)
     }
 
     /// Counts the members, including nodes that are joining or leaving.
     pub(super) fn crowd(&self) -> usize {
-        self.with(|entry| matches!(entry.part, Part::Enlisted | Part::Member | Part::Leaving)).len()
+        self.with(|entry| {
+            matches!(entry.part, MemberState::Enlisted | MemberState::Member | MemberState::Leaving)
+        })
+        .len()
     }
 
     /// The nodes that should be running, which are the targets of process and network faults.
     pub(super) fn live(&self) -> Vec<usize> {
-        self.with(|entry| !matches!(entry.part, Part::Spare | Part::Gone) && !entry.knows)
+        self.with(|entry| {
+            !matches!(entry.part, MemberState::Spare | MemberState::Gone) && !entry.knows
+        })
     }
 
     /// The nodes to which operators may send requests.
     pub(super) fn staff(&self) -> Vec<usize> {
-        self.with(|entry| matches!(entry.part, Part::Member | Part::Leaving))
+        self.with(|entry| matches!(entry.part, MemberState::Member | MemberState::Leaving))
     }
 
     /// The members that are certainly voters, and that no operation in progress affects.
     pub(super) fn voters(&self) -> Vec<usize> {
         let votes = |entry: &Entry| entry.vote == Vote::Given && !entry.moving;
-        self.with(|entry| entry.part == Part::Member && votes(entry))
+        self.with(|entry| entry.part == MemberState::Member && votes(entry))
     }
 
     /// The members that may be learners, and that no operation in progress affects.
     pub(super) fn learners(&self) -> Vec<usize> {
         let perhaps = |entry: &Entry| entry.vote != Vote::Given && !entry.moving;
-        self.with(|entry| entry.part == Part::Member && perhaps(entry))
+        self.with(|entry| entry.part == MemberState::Member && perhaps(entry))
     }
 
     /// The former members whose address has not been reused.
     pub(super) fn former(&self) -> Vec<usize> {
-        let former = |entry: &Entry| matches!(entry.part, Part::Succeeded | Part::Gone);
+        let former =
+            |entry: &Entry| matches!(entry.part, MemberState::Succeeded | MemberState::Gone);
         self.with(|entry| former(entry) && !entry.evicted)
     }
 
     /// The nodes that must not be running at the end of the test.
     pub(super) fn outsiders(&self) -> Vec<usize> {
-        self.with(|entry| matches!(entry.part, Part::Succeeded | Part::Gone))
+        self.with(|entry| matches!(entry.part, MemberState::Succeeded | MemberState::Gone))
     }
 
     /// Returns a permanently stopped node whose address can be reused.
     pub(super) fn vacancy(&self) -> Option<usize> {
         let is_free = |entry: &Entry| {
-            let stopped = entry.part == Part::Gone || entry.part == Part::Succeeded && entry.knows;
+            let stopped = entry.part == MemberState::Gone
+                || entry.part == MemberState::Succeeded && entry.knows;
             stopped && !entry.evicted
         };
         self.with(is_free).first().copied()
     }
 
     pub(super) fn enlist(&mut self, node: usize) {
-        self.0[node].part = Part::Enlisted;
+        self.0[node].part = MemberState::Enlisted;
     }
 
     /// Records that `node` has taken over the address of `old`.
@@ -140,7 +147,7 @@ impl Roster {
     pub(super) fn ordered(&mut self, order: Order) {
         match order {
             Order::Remove(node) | Order::Replace { old: node, .. } => {
-                self.0[node].part = Part::Leaving;
+                self.0[node].part = MemberState::Leaving;
             }
             Order::Demote(node) | Order::Promote(node) => self.0[node].moving = true,
             Order::Await(_) | Order::Add(_) | Order::Transfer(_) => {}
@@ -151,10 +158,11 @@ impl Roster {
     pub(super) fn learn(&mut self, order: Order, verdict: Verdict) {
         let came_about = verdict == Verdict::Done;
         match order {
-            Order::Await(node) | Order::Add(node) => self.0[node].part = Part::Member,
+            Order::Await(node) | Order::Add(node) => self.0[node].part = MemberState::Member,
             Order::Replace { old, new } => {
-                self.0[new].part = Part::Member;
-                self.0[old].part = if came_about { Part::Succeeded } else { Part::Member };
+                self.0[new].part = MemberState::Member;
+                self.0[old].part =
+                    if came_about { MemberState::Succeeded } else { MemberState::Member };
                 if !came_about {
                     // The old member was not a voter, or the new node has become an additional
                     // voter.
@@ -162,7 +170,8 @@ impl Roster {
                 }
             }
             Order::Remove(node) => {
-                self.0[node].part = if came_about { Part::Gone } else { Part::Member };
+                self.0[node].part =
+                    if came_about { MemberState::Gone } else { MemberState::Member };
             }
             Order::Demote(node) => self.move_vote(node, verdict, Vote::Taken),
             Order::Promote(node) => self.move_vote(node, verdict, Vote::Given),
@@ -186,14 +195,15 @@ impl Roster {
     pub(super) fn was_told(&mut self, node: usize) -> Option<String> {
         let entry = &mut self.0[node];
         entry.knows = true;
-        let may = matches!(entry.part, Part::Leaving | Part::Succeeded | Part::Gone);
+        let may =
+            matches!(entry.part, MemberState::Leaving | MemberState::Succeeded | MemberState::Gone);
         (!may)
             .then(|| format!("{} was not removed and says so: it is {:?}", entry.name, entry.part))
     }
 
     /// Returns a violation for each current member that has reported its own removal.
     pub(super) fn violations(&self) -> Vec<String> {
-        let wrong = |entry: &&Entry| entry.knows && entry.part == Part::Member;
+        let wrong = |entry: &&Entry| entry.knows && entry.part == MemberState::Member;
         let tell =
             |entry: &Entry| format!("{} was told that it was removed, and it was not", entry.name);
         self.0.iter().filter(wrong).map(tell).collect()
@@ -215,7 +225,8 @@ impl Roster {
         if let Some(name) = of(self.voters()).into_iter().find(|name| !votes(name)) {
             return Err(format!("{name} has no vote"));
         }
-        let taken = self.with(|entry| entry.part == Part::Member && entry.vote == Vote::Taken);
+        let taken =
+            self.with(|entry| entry.part == MemberState::Member && entry.vote == Vote::Taken);
         match of(taken).into_iter().find(|name| votes(name)) {
             Some(name) => Err(format!("{name} has the vote that it gave up")),
             None => Ok(()),
@@ -230,7 +241,7 @@ mod tests {
 
     fn of_three() -> Roster {
         let mut roster = Roster::default();
-        ["n1", "n2", "n3"].iter().for_each(|name| roster.add(name, Part::Member));
+        ["n1", "n2", "n3"].iter().for_each(|name| roster.add(name, MemberState::Member));
         roster
     }
 
