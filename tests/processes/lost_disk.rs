@@ -178,8 +178,10 @@ fn without_a_majority_nobody_is_replaced_and_the_last_member_says_who_answers() 
 }
 
 #[test]
-fn a_first_node_that_has_lost_its_disk_and_bootstraps_again_reports_its_old_cluster() {
-    let mut cluster = Cluster::empty(&[]);
+fn a_first_node_that_has_lost_its_disk_and_bootstraps_again_rejects_clients() {
+    let secret = tempfile::NamedTempFile::new().unwrap();
+    fs::write(&secret, "a secret of sufficient length").unwrap();
+    let mut cluster = Cluster::empty(&["--cluster-secret-file", secret.path().to_str().unwrap()]);
     let first_node = cluster.plan(&["--bootstrap"]);
     cluster.restart(first_node);
     let addr = cluster.addr(first_node).to_owned();
@@ -193,6 +195,8 @@ fn a_first_node_that_has_lost_its_disk_and_bootstraps_again_reports_its_old_clus
     cluster.wait_for_log(first_node, "another cluster has a member at this node's address");
     let doctor = run(&["doctor", "--addr", &addr]);
     assert!(doctor.code == Some(1) && doctor.out.contains("n1 peers"), "{doctor:?}");
+    let read = crate::http::get(&addr, "/v1/kv/k").unwrap();
+    assert!(read.status == 503 && read.text().contains("in place of bootstrap"), "{}", read.text());
 
     let dir = lost.to_str().unwrap();
     let both =

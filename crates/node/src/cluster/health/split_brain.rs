@@ -16,8 +16,8 @@
 //!
 //! If the first node of a cluster loses its disk, it bootstraps a new cluster and has no seeds to
 //! probe. The members of its old cluster still connect to it, and the node reports them. The node
-//! keeps serving clients, because a cluster with an outdated address must not be able to disable an
-//! unrelated node.
+//! rejects clients only if those members prove its cluster secret, because a cluster with an
+//! outdated address must not be able to disable an unrelated node.
 //!
 //! A cluster that has [taken over](crate::cluster::take_over) was chosen by an operator, so it
 //! serves clients regardless of other clusters at its seeds. Members of the old cluster reject all
@@ -53,6 +53,8 @@ enum Cause {
     ExpectsMembers(usize),
     /// The node is the only member, and has found another cluster at a seed address.
     OtherCluster,
+    /// The node has bootstrapped alone, and another cluster with its secret connects to it.
+    Expected,
     /// The node is the only member, and has not probed its seed addresses yet.
     NotProbedYet,
     /// The cluster with this ID has taken over from the node's cluster.
@@ -176,11 +178,14 @@ impl SplitBrain {
         if let Some(by) = local.identity.taken_over_by {
             return Some(Cause::TakenOver(by));
         }
+        let is_expected =
+            !self.callers.is_empty() && !local.config.secret.is_empty() && !local.is_shard();
         match local.config.entrance {
             _ if !is_sole_member(replica) || !replica.old_clusters().is_empty() => None,
             JoinMode::Expect(nodes @ 2..) if !replica.members().has_leavers() => {
                 Some(Cause::ExpectsMembers(nodes))
             }
+            JoinMode::Bootstrap if is_expected => Some(Cause::Expected),
             _ if !self.foreign_seeds.is_empty() => Some(Cause::OtherCluster),
             _ if self.needs_first_probe => Some(Cause::NotProbedYet),
             _ => None,
@@ -242,6 +247,11 @@ fn explain(cause: Cause) -> String {
             "this node is alone in its cluster and a peer is in another cluster, so this node is \
              not a majority of the intended cluster. {WAY_OUT}"
         ),
+        Cause::Expected => "this node has bootstrapped its own cluster, but another cluster has a \
+            member at this address, so this node is not a majority. If the node has lost its disk, \
+            stop it, empty its data directory, and start it with the setting join in place of \
+            bootstrap. To keep its cluster instead, start it without bootstrap"
+            .to_owned(),
         Cause::NotProbedYet => "this node is alone in its cluster, and is still checking whether \
             its peers are in another cluster"
             .to_owned(),
