@@ -31,7 +31,7 @@ test("a preset is shown by name, unless its rules were changed", async (t) => {
   await sees(page, "quorate user add");
   const users = card(page, "Users and ACL rules");
   await users.getByText("reader, keys shop:*").click();
-  await sees(users, "%R~shop:* &shop:* &__key*__:*");
+  await sees(users, "%R~shop:* &shop:* -@all +@read");
   assert.deepEqual(await users.locator("summary").allInnerTexts(), [
     "application, keys *",
     "admin, keys *",

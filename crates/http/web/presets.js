@@ -1,5 +1,7 @@
 // Recognizes the users that `quorate user` has created from a preset.
 
+import { fields } from "./api.js";
+
 /** @import {Reply} from "./api.js" */
 
 /**
@@ -56,13 +58,17 @@ const DEFINITIONS = [
  * @param {Record<string, Reply>} user The reply to ACL GETUSER.
  */
 export function presetOf({ keys, channels, commands, selectors }) {
-  if (typeof keys !== "string" || selectors.length > 0) return null;
+  if (typeof keys !== "string") return null;
   const allHave = (/** @type {string} */ access) =>
     keys.split(" ").every((it) => it.startsWith(access));
-  if (keys === "~*" && channels === "&*" && commands === "+@all") return "admin";
+  const describe = (/** @type {Record<string, Reply>} */ it) =>
+    `(${it.keys} ${it.channels} ${it.commands})`;
+  const rest = channels + selectors.map((/** @type {Reply} */ it) => describe(fields(it))).join("");
+  if (keys === "~*" && rest === "&*" && commands === "+@all") return "admin";
   const own = keys.replace(/(^| )(?:%R)?~/g, "$1&");
   for (const [at, { application, withinPrefix, reader, sharedChannels }] of DEFINITIONS.entries()) {
-    if (channels !== (sharedChannels && own !== "&*" ? `${own} ${sharedChannels}` : "&*")) continue;
+    const restricted = `${own}( ${own} ${sharedChannels} -@all +subscribe +psubscribe)`;
+    if (rest !== (sharedChannels && own !== "&*" ? restricted : "&*")) continue;
     const age = at === 0 ? "" : " (outdated)";
     const denied = keys === "~*" ? "" : withinPrefix;
     if (allHave("~") && commands === application + denied) return `application${age}`;

@@ -126,7 +126,7 @@ mod tests {
             +psubscribe +ssubscribe +unsubscribe +punsubscribe +sunsubscribe +vkv.range \
             +vkv.changes";
         let current = Preset::Application.rules(&["shop:*".to_owned()]);
-        let commands = &current[current.find("+@all").unwrap()..];
+        let commands = &current[current.find("+@all").unwrap()..current.find(" (").unwrap()];
         let with_all_channels = format!("~shop:* &* {commands}");
         for (rules, preset, is_outdated) in [
             (format!("~* {application}"), Some("application"), true),

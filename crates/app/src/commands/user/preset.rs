@@ -8,8 +8,8 @@ struct Definition {
     /// Added to `application` if the user is restricted to key prefixes.
     within_prefix: &'static str,
     reader: &'static str,
-    /// The channels of a user with key prefixes, besides the channels with those prefixes. `None`
-    /// allows all channels.
+    /// The channels to which a user with key prefixes may subscribe, besides the channels with
+    /// those prefixes. `None` allows all channels.
     shared_channels: Option<&'static str>,
 }
 
@@ -90,11 +90,16 @@ impl Preset {
         let each = |sign: &str| {
             Vec::from_iter(patterns.iter().map(|pattern| format!("{sign}{pattern}"))).join(" ")
         };
-        let channels = match definition.shared_channels.filter(|_| patterns != ["*"]) {
-            Some(shared) => format!("resetchannels {} {shared}", each("&")),
-            None => "&*".to_owned(),
-        };
-        format!("{} {channels} {commands}{denied}", each(access))
+        let (keys, channels) = (each(access), each("&"));
+        match definition.shared_channels.filter(|_| patterns != ["*"]) {
+            // The selector repeats the prefixes, because one command can name channels of both
+            // kinds.
+            Some(shared) => format!(
+                "{keys} resetchannels {channels} {commands}{denied} \
+                 (resetchannels {channels} {shared} -@all +subscribe +psubscribe)"
+            ),
+            None => format!("{keys} &* {commands}{denied}"),
+        }
     }
 }
 
@@ -125,8 +130,8 @@ mod tests {
 
     fn user_with(rules: &str) -> User {
         let mut user = User::default();
-        for rule in rules.split(' ') {
-            user.set(rule.as_bytes()).expect(rule);
+        for rule in quorate_api::acl::merge(rules.split(' ').map(str::as_bytes)).unwrap() {
+            user.set(&rule).expect(rules);
         }
         user
     }
@@ -177,9 +182,10 @@ mod tests {
 
     #[test]
     fn a_prefix_protects_the_channels_of_other_applications() {
-        let allowed = "SUBSCRIBE a:news,PSUBSCRIBE a:*,SUBSCRIBE __keyevent@0__:expired,\
+        let allowed = "PSUBSCRIBE a:*,SUBSCRIBE a:news __keyevent@0__:expired,\
             PSUBSCRIBE __key*__:*,SUBSCRIBE __redis__:invalidate";
-        let denied = "SUBSCRIBE b:news,SSUBSCRIBE b:news,PSUBSCRIBE *,PUBLISH b:news x";
+        let denied = "SUBSCRIBE b:news,SSUBSCRIBE b:news,PSUBSCRIBE *,PUBLISH b:news x,\
+            PUBLISH __keyevent@0__:expired b:1,PUBLISH __redis__:invalidate b:1";
         for preset in [Preset::Application, Preset::Reader] {
             check(preset, "a:*", allowed, denied);
         }
@@ -194,11 +200,11 @@ mod tests {
         cluster|nodes cluster|replicas cluster|shards cluster|slaves cluster|slots command|count \
         command|docs command|getkeys command|getkeysandflags command|info command|list discard \
         echo exec ft.create ft.dropindex function|dump function|list function|stats hello info \
-        leader module|list multi ping psubscribe publish pubsub|channels pubsub|numpat \
+        leader module|list multi ping pubsub|channels pubsub|numpat \
         pubsub|numsub pubsub|shardchannels pubsub|shardnumsub punsubscribe quit readonly \
         readwrite reset role script|exists script|load select sentinel|ckquorum \
         sentinel|get-master-addr-by-name sentinel|master sentinel|masters sentinel|myid \
-        sentinel|replicas sentinel|sentinels sentinel|slaves subscribe time unsubscribe unwatch \
+        sentinel|replicas sentinel|sentinels sentinel|slaves time unsubscribe unwatch \
         vkv.lease vkv.txn wait waitaof xreadgroup";
 
     /// Key patterns do not restrict a command without keys. If this test finds a new command that
