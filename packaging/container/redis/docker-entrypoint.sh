@@ -93,6 +93,11 @@ case "$#:${1:-}" in
     add_bitnami_variables
     if variable DATA_DIR; then dir=$value; fi
     if [ "$dir" != . ]; then
+      # The image of Redis ignores these variables, and keeps its data in the working directory.
+      for file in dump.rdb appendonly.aof appendonlydir quorate; do
+        [ ! -e "$file" ] || [ "$dir" -ef . ] ||
+          fail "$PWD/$file would be ignored, because the data directory is $dir; unset REDIS_DATA_DIR, or move the data"
+      done
       mkdir -p "$dir"
       options+=(--dir "$dir")
     fi
