@@ -16,7 +16,8 @@ from probes import COMMANDS, LOCAL, PASSWORDS, USERS, Grant, Prober, Route, list
 PLAIN_PORT, TLS_PORT, OWN_PORT_OFFSET = 6379, 6380, 1021
 STARTS = 3
 BINDS = ["", "", "127.0.0.1", "127.0.0.1 -::1", "127.0.0.1 ::", "0.0.0.0", "::1", f"127.0.0.1 {PUBLIC}", f"{PUBLIC} -192.0.2.1", "::* *"]
-PERMISSIONS = ["~* &* +@all", "~* &* +@all", "~app:* +@all -@admin", "~* +@read", "%R~app:* +@all", "~* &* +@all -set"]
+PERMISSIONS = ["~* &* +@all", "~* &* +@all", "~app:* +@all -@admin", "~* +@read", "%R~app:* +@all", "~* &* +@all -set",
+               "~* +sync +psync +exists", "~* +lastsave"]
 # The cluster keeps a user that only a client has created, so Redis gets this user as it would after ACL SAVE.
 EXTRA_USER = "extra on >three ~app:* +@read"
 CHANGES = ["default -set", "default nopass", "default >three", "default resetpass >two", "default off", "default ~* +@all", EXTRA_USER]
@@ -89,7 +90,7 @@ def check_join(binary: Path, work: Path, grants: set[Grant]) -> int:
     nodes = []
     for port in listening_ports():
         folder = Path(tempfile.mkdtemp(dir=work))
-        flags = ["--id", f"stranger-{port}", "--data-dir", str(folder / "data"), "--listen", f"127.0.0.1:{port + 10_000}", "--join", f"127.0.0.1:{port}"]
+        flags = ["--id", f"x{port}", "--data-dir", str(folder / "data"), "--listen", f"127.0.0.1:{port + 10_000}", "--join", f"127.0.0.1:{port}"]
         nodes.append(Process("stranger", folder / "log", [binary, "serve", *flags], inherits_env=False).start())
     until("every join fails", lambda: all("not added yet" in node.said() for node in nodes))
     for node in nodes:

@@ -11,7 +11,6 @@ use quorate_env::clock::Sleep;
 use crate::session::Session;
 use crate::strangers::STRANGER_TIME;
 use crate::translated::ReplyConversion;
-use crate::words::is;
 
 /// The user as which a client has logged in.
 #[derive(Clone, Debug, Default)]
@@ -34,14 +33,6 @@ impl From<Caller> for AuthUser {
             Caller::Known(known, _) => Self::Known(known),
         }
     }
-}
-
-/// Returns true if the user has a rule such as `-shutdown`. The commands that borrow the ID of SYNC
-/// have no permission bit of their own, so the regular check ignores such a rule.
-fn forbids_by_name(known: &Known, spec: &Spec) -> bool {
-    let forbids = |rule: &[u8]| rule.strip_prefix(b"-").is_some_and(|name| is(name, spec.name));
-    spec.name != "SYNC"
-        && known.user.rules().any(|rules| rules.commands.split(|byte| *byte == b' ').any(forbids))
 }
 
 /// The login of a connection, and whether its commands must be checked.
@@ -176,10 +167,9 @@ impl AuthState {
     /// Returns the permission that the user is missing for this command, if any.
     pub(crate) fn denial(&self, spec: &'static Spec, args: Args<'_>) -> Option<Denied> {
         match &self.who {
-            AuthUser::Known(known)
-                if spec.id == CommandId::Sync && forbids_by_name(known, spec) =>
-            {
-                Some(Denied::Command)
+            // The commands for saves borrow the ID of SYNC, and have no permission bit.
+            AuthUser::Known(known) if spec.id == CommandId::Sync && spec.name != "SYNC" => {
+                (!known.user.may_administer_with(spec.name)).then_some(Denied::Command)
             }
             AuthUser::Known(known) if self.free_at == 0 => known.user.check(spec, args).err(),
             AuthUser::Stranger | AuthUser::Implied | AuthUser::Unlocked | AuthUser::Known(_) => {
@@ -256,7 +246,19 @@ impl Session {
             AuthUser::Implied if default.is_some() && self.server.logins.is_unlocked() => {
                 self.log_in(AuthUser::Unlocked, Proof::Nothing);
             }
-            AuthUser::Implied if default.is_some() && self.access.is_early => self.log_in_unasked(),
+            AuthUser::Implied
+                if self.access.is_early
+                    && let Some(default) = default =>
+            {
+                // If the node has a password, the client has sent that password.
+                match self.server.logins.to_confirm(&Caller::Free(AclVersion::IMPLIED)) {
+                    Some(proof) if proof.holds_for(&default.user) => {
+                        self.log_in(AuthUser::Known(Arc::clone(default)), proof);
+                    }
+                    Some(_) => return false,
+                    None => self.log_in_unasked(),
+                }
+            }
             _ if self.is_login_revoked(&users) => return false,
             // etcd's `auth enable` also ends the connections that needed no login.
             AuthUser::Implied | AuthUser::Known(_)

@@ -148,6 +148,13 @@ pub(crate) fn wrong_pass() -> Reply {
     Reply::error(ErrorCode::WrongPass, "invalid username-password pair or user is disabled.")
 }
 
+/// The error for a login that the node can't check before it has loaded its data.
+pub(crate) fn loading() -> Reply {
+    let error = Error::loading();
+    let (code, message) = failure(&error);
+    Reply::Error(ReplyError::own(format!("{code} {message}")))
+}
+
 /// The error for EXEC after a command could not be queued.
 pub(crate) fn exec_abort() -> Reply {
     Reply::error(ErrorCode::ExecAbort, "Transaction discarded because of previous errors.")

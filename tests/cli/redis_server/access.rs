@@ -1,6 +1,7 @@
 //! Tests who can reach `redis-server`: its addresses, passwords and users.
 
 use std::fs;
+use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::{TcpListener, TcpStream};
 
 use super::{Service, converse, text};
@@ -189,4 +190,43 @@ fn the_default_bind_serves_ipv6_clients_and_shows_ipv4_clients_as_redis_does() {
         let port = service.addr.rsplit(':').next().unwrap();
         assert_eq!(ask(&format!("[::1]:{port}"), "AUTH hunter2").as_deref(), Some("+OK"));
     }
+}
+
+#[test]
+fn saves_and_shutdown_follow_their_own_acl_rules() {
+    let service = Service::new();
+    let node = service.start("");
+    for (rules, allowed, denied) in [
+        ("+sync +psync", None, "SHUTDOWN"),
+        ("+lastsave", Some("LASTSAVE"), "SAVE"),
+        ("+@all -sync -shutdown", Some("SAVE"), "SHUTDOWN"),
+        ("+@fast", Some("LASTSAVE"), "BGSAVE"),
+    ] {
+        assert_eq!(node.ask(&format!("ACL SETUSER job reset on >p ~* {rules}")), "+OK");
+        let reply = |command| service.converse(&["AUTH job p", command], 2).remove(1);
+        assert!(reply(denied).starts_with("-NOPERM"), "{rules}");
+        assert!(allowed.is_none_or(|command| !reply(command).starts_with('-')), "{rules}");
+    }
+}
+
+#[test]
+fn a_login_during_the_start_lasts_or_gets_loading() {
+    let service = Service::new();
+    let mut node = service.start("--requirepass p");
+    let setup = ["AUTH p", "ACL SETUSER default -flushall", "ACL SETUSER app on >a +@all"];
+    assert_eq!(service.converse(&setup, 3), ["+OK"; 3]);
+    assert_eq!(node.process.terminate(), Some(0));
+
+    let mut node = service.spawn(&mut service.command("--requirepass p"));
+    let mut early = BufReader::new(until("the port", || TcpStream::connect(&service.addr).ok()));
+    let mut ask_early = |command: &str| {
+        write!(early.get_mut(), "{command}\r\n").unwrap();
+        (&mut early).lines().next().unwrap().unwrap()
+    };
+    assert_eq!(ask_early("AUTH p"), "+OK");
+    let other = service.converse(&["AUTH app a"], 1).remove(0);
+    assert!(other == "+OK" || other.starts_with("-LOADING"), "{other}");
+    node.process.says("Ready to accept connections");
+    assert_eq!(ask_early("EXISTS k"), ":0");
+    assert!(ask_early("FLUSHALL").starts_with("-NOPERM"));
 }

@@ -379,6 +379,14 @@ impl Selector {
         self.reads_all_keys() && (names(b"sync") || names(b"psync"))
     }
 
+    /// Evaluates the rules for an administrative `command` of Redis that has no permission bit.
+    pub(super) fn allows_by_name(&self, command: &str) -> bool {
+        let speed = if command.eq_ignore_ascii_case("lastsave") { "@fast" } else { "@slow" };
+        let applies =
+            |name: &[u8]| is(name, [command, speed]) || is(name, ["@admin", "@dangerous"]);
+        self.rules.iter().rfind(|(_, name)| applies(name)).map_or(self.is_open, |(allow, _)| *allow)
+    }
+
     /// Returns why the command is denied, or `None` if it is allowed. Does not handle commands on
     /// versioned keys.
     pub(super) fn denial(

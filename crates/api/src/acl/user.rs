@@ -353,6 +353,12 @@ impl User {
         self.is_unrestricted() || !self.is_guest && self.selectors().any(Selector::allows_backups)
     }
 
+    /// Returns true if Redis would let the user run `command`, one of its administrative commands
+    /// without keys that is not in the command table, such as SAVE or SHUTDOWN.
+    pub fn may_administer_with(&self, command: &str) -> bool {
+        !self.is_guest && self.selectors().any(|selector| selector.allows_by_name(command))
+    }
+
     /// Checks that the user may run the command `args`. The caller must already have validated the
     /// arity.
     ///

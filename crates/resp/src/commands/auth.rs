@@ -57,12 +57,13 @@ impl Session {
         })
     }
 
-    /// Logs the client in for `command` (AUTH or HELLO). Returns `Reply::Ok` or a WRONGPASS error.
+    /// Logs the client in for `command` (AUTH or HELLO). Returns `Reply::Ok` or an error.
     pub(crate) fn prove(&mut self, command: &[u8], user: &[u8], password: &[u8]) -> Reply {
         let Some(caller) = self.server.logins.named(&self.server.users(), user, password) else {
             tracing::debug!(addr = %self.profile.addr, "wrong user name or password");
             self.note_failed_login(command, user);
-            return error::wrong_pass();
+            // The node may not have loaded this user yet, and clients give up after WRONGPASS.
+            return if self.server.is_loading() { error::loading() } else { error::wrong_pass() };
         };
         self.log_in(caller.into(), Proof::password(password));
         Reply::Ok
