@@ -169,6 +169,25 @@ fn a_first_start_never_mistakes_damaged_or_unusual_files_for_an_empty_database()
 }
 
 #[test]
+fn a_first_start_is_not_empty_because_appendonly_selects_the_wrong_file() {
+    let refusal = |service: &Service, args| run_command(&mut service.command(args)).err;
+    let (first, second) = (Service::new(), Service::new());
+    first.write_increments(3);
+    assert!(refusal(&first, "").contains("set appendonly yes"));
+    assert_eq!(first.start("--appendonly yes").process.terminate(), Some(0));
+
+    // Redis writes its version first, by which a start tells its files from Quorate's.
+    let dump = fs::read(first.path("dump.rdb")).unwrap();
+    let (version, no_checksum) = (b"\xfa\x09redis-ver\x057.0.0", [0; 8]);
+    let dump = [&dump[..9], version, &dump[9..dump.len() - 8], &no_checksum].concat();
+    fs::write(second.path("dump.rdb"), dump).unwrap();
+    second.write_increments(0);
+    assert!(refusal(&second, "--appendonly yes").contains("move the append-only files away"));
+    fs::remove_dir_all(second.path("appendonlydir")).unwrap();
+    assert_eq!(second.start("--appendonly yes").ask("GET counter"), "3");
+}
+
+#[test]
 fn an_unsupported_directive_or_a_damaged_file_creates_nothing() {
     let service = Service::new();
     let ended = run_command(&mut service.command("--replicaof primary 6379"));
@@ -232,8 +251,14 @@ fn data_above_the_memory_limit_stays_writable_with_the_advice_and_only_a_cache_l
     let node = service.start_command(command.env("QUORATE_ENGINE", "disk"));
     assert_eq!([node.ask("DBSIZE"), node.ask("SET k v")], [":3000", "+OK"]);
 
-    let service = copy();
-    let node = service.start("--maxmemory 2mb --maxmemory-policy allkeys-lru");
+    // Only Redis' record of its memory usage proves that a cache was full.
+    let (service, cache) = (copy(), "--maxmemory 2mb --maxmemory-policy allkeys-lru");
+    assert_eq!(run_command(&mut service.command(cache)).code, Some(1));
+    let dump = fs::read(service.path("dump.rdb")).unwrap();
+    let (usage, no_checksum) = (b"\xfa\x08used-mem\x072097000", [0; 8]);
+    let recorded = [&dump[..9], usage, &dump[9..dump.len() - 8], &no_checksum].concat();
+    fs::write(service.path("dump.rdb"), recorded).unwrap();
+    let node = service.start(cache);
     let keys: u64 = node.ask("DBSIZE")[1..].parse().unwrap();
     assert!((1000..2000).contains(&keys), "{keys}");
     assert_eq!(node.ask("SET k v"), "+OK");
@@ -262,7 +287,7 @@ fn a_server_never_serves_the_data_of_another_server_with_the_same_dir() {
     let ended = run_command(&mut service.command("--appendonly yes --appendfilename b.aof"));
     assert!(ended.code == Some(1) && ended.err.contains("b.aof.manifest"), "{ended:?}");
 
-    let mut node = service.start("--dbfilename a.rdb");
+    let mut node = service.start("--dbfilename a.rdb --appendfilename a.aof");
     assert_eq!(node.ask("SET owner a"), "+OK");
     assert_eq!(node.process.terminate(), Some(0));
     let ended = run_command(&mut service.command("--dbfilename b.rdb"));
@@ -373,4 +398,14 @@ fn the_node_grows_into_three_without_an_export() {
     until("a save on each", || {
         nodes[1..].iter().all(|node| node.ask("SAVE") == "+OK").then_some(())
     });
+
+    // Each member saves at its stop, although the last one has no majority.
+    assert_eq!(nodes[2].ask("INCR counter"), ":5");
+    for number in [1, 2] {
+        assert_eq!(nodes[number].process.terminate(), Some(0));
+        fs::remove_dir_all(services[number].path("quorate")).unwrap();
+    }
+    for service in &services[1..] {
+        assert_eq!(service.start("--appendonly yes").ask("GET counter"), "5");
+    }
 }

@@ -33,6 +33,7 @@ use quorate_env::net::EXACT_SCHEME;
 use quorate_resp::SaveOptions;
 use tokio::sync::oneshot;
 
+use self::data_files::DataFiles;
 use self::hidden_arguments::Arguments;
 use self::known_files::{KnownFiles, StartPlan};
 use self::translation::RedisConfig;
@@ -111,7 +112,7 @@ fn start(args: &[OsString], version: &'static str) -> Result<(), Failure> {
     if let Some(source) = import {
         drop(logging::start(settings.logging));
         settings.server.node.version = version;
-        return first_start::import(&config.files, &source, &known, settings.server);
+        return first_start::import(&config, &source, &known, settings.server);
     }
     let node = RedisNode { config: &config, known, has_last_save_failed: Cell::new(false) };
     serve::run_in(Some(&node), config.flags.clone(), version, &mut std::io::stdout())?;
@@ -163,8 +164,9 @@ impl Harness for RedisNode<'_> {
         let files = self.config.files.clone();
         let settings = self.config.location();
         let (saved_ms, target) = (files.saved_ms(), files.export_target()?);
-        let store: quorate_resp::StoreDump = Box::new(move |backup| {
-            let (files, (sender, stored)) = (files.clone(), oneshot::channel());
+        let store: quorate_resp::StoreDump = Box::new(move |backup, is_append_only| {
+            let files = DataFiles { is_append_only, ..files.clone() };
+            let (sender, stored) = oneshot::channel();
             Box::pin(async move {
                 let thread = std::thread::Builder::new().name("save".to_owned());
                 let spawned = thread.spawn(move || drop(sender.send(files.save(backup))));

@@ -76,7 +76,7 @@ const DIFFERENCES: &str = "
 - `CONFIG REWRITE`, `ACL LOAD` and `ACL SAVE` return an error. `CLIENT NO-EVICT` and `CLIENT NO-TOUCH` have no effect.
 - `INFO memory` shows the cluster's effective [memory limit](../operate/memory.md), whereas `CONFIG GET maxmemory` shows this node's setting.
 - `used_memory` is the size of the data as calculated by the storage engine. `used_memory_peak` is the peak resident memory of the process.
-  `rdb_last_save_time` is the time of the last scheduled backup, or the node's start time if there is none.
+  Except as `redis-server`, `rdb_last_save_time` is the time of the last scheduled backup, or the node's start time if there is none.
 - The durations in `INFO`, `SLOWLOG` and `LATENCY` measure how long clients waited, including fsync and replication. Redis only measures execution time.
 - `MONITOR` does not show the commands that scripts call.
 - `LATENCY` only records the events `command` and `fast-command`. `MEMORY STATS` omits the fields that describe Redis' allocator and hash tables.

@@ -161,6 +161,23 @@ fn a_rewrite_replaces_the_append_only_file_and_fails_visibly_if_that_is_disabled
 }
 
 #[test]
+fn config_set_enables_the_append_only_file_and_writes_it() {
+    let service = Service::new();
+    let mut node = service.start("");
+    assert_eq!([node.ask("SET k v"), node.ask("SAVE")], ["+OK", "+OK"]);
+    assert_eq!(service.setting("appendonly"), "no");
+    assert!(node.ask("INFO persistence").contains("aof_enabled:0"));
+    assert_eq!(node.ask("CONFIG SET appendonly yes"), "+OK");
+    let done = "aof_enabled:1\r\naof_rewrite_in_progress:0\r\naof_rewrite_scheduled:0";
+    until("the rewrite ends", || node.ask("INFO persistence").contains(done).then_some(()));
+    node.process.signal(Signal::KILL);
+    node.process.wait();
+    fs::remove_dir_all(service.path("quorate")).unwrap();
+    fs::remove_file(service.path("dump.rdb")).unwrap();
+    assert_eq!(service.start("--appendonly yes").ask("GET k"), "v");
+}
+
+#[test]
 fn a_save_rule_updates_the_rdb_file_after_enough_writes_and_retries_after_a_failure() {
     let service = Service::new();
     let node = service.start("--save 3600 1 --save 1 500");

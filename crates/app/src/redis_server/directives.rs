@@ -132,6 +132,7 @@ pub(super) fn read_file(file: &Path) -> Result<Vec<u8>, String> {
 
 /// Parses the contents of the configuration file `file`.
 pub(super) fn of_text(file: &str, text: &[u8]) -> Result<Vec<Directive>, String> {
+    let text = text.strip_prefix("\u{feff}".as_bytes()).unwrap_or(text);
     let mut directives = Vec::new();
     // If carriage returns did not end lines, a first comment would hide the password.
     let end = if text.trim_ascii_end().contains(&b'\n') { b'\n' } else { b'\r' };
@@ -149,6 +150,12 @@ fn of_line(line: &[u8], origin: String) -> Result<Directive, String> {
     let words: Result<Vec<String>, _> = words.into_iter().map(String::from_utf8).collect();
     let mut words = words.map_err(|_| format!("{origin}: a value is not valid UTF-8"))?.into_iter();
     let name = words.next().unwrap_or_default().to_ascii_lowercase();
+    if !name.bytes().all(|byte| byte.is_ascii_graphic()) {
+        return Err(format!(
+            "{origin}: the name contains an invisible or non-ASCII character, such as a no-break \
+             space; type the line again"
+        ));
+    }
     Ok(Directive { name, values: words.collect(), origin })
 }
 
@@ -198,6 +205,13 @@ mod tests {
         assert_eq!(shown(of_text("f", b"# note\rrequirepass a\r\n")), ["requirepass=a"]);
         let error = of_text("f", b"\nrequirepass \"secret").unwrap_err();
         assert_eq!(error, "f, line 2: the quotes are unbalanced");
+    }
+
+    #[test]
+    fn a_byte_order_mark_is_ignored_and_a_no_break_space_is_named() {
+        assert_eq!(shown(of_text("f", "\u{feff}requirepass a".as_bytes())), ["requirepass=a"]);
+        let error = of_text("f", "requirepass\u{a0}secret".as_bytes()).unwrap_err();
+        assert!(error.contains("no-break space") && !error.contains("secret"), "{error}");
     }
 
     #[test]

@@ -13,9 +13,10 @@ use quorate::ServerConfig;
 use quorate_api::{EvictionPolicy, Status};
 use quorate_import::{Options, Report, Selection, SourceLocation};
 
-use super::data_files::{DataFiles, at, sync_dir};
+use super::data_files::{at, sync_dir};
 use super::known_files::KnownFiles;
 use super::memory_fit::{self, MemoryFit};
+use super::translation::RedisConfig;
 use crate::commands::import::temporary_node::TemporaryNode;
 use crate::failure::Failure;
 use crate::serve::memory;
@@ -26,20 +27,20 @@ const OUT_OF_MEMORY: &str = "OOM command not allowed";
 
 /// Imports `source` for the node that `config` describes, and then executes the binary again. The
 /// new process finds the data directory, and inherits no threads, memory or locks from the import.
-/// The caller must hold [`DataFiles::lock`]. `known` describes Redis' files before the import, so
-/// the next start notices if Redis changes a file during the import.
+/// The caller must hold the lock of Redis' `dir`. `known` describes Redis' files before the import,
+/// so the next start notices if Redis changes a file during the import.
 ///
 /// # Errors
 /// The data was not imported completely, so there is still no data directory.
 pub(super) fn import(
-    files: &DataFiles,
+    redis: &RedisConfig,
     source: &Path,
     known: &KnownFiles,
     config: ServerConfig,
 ) -> Result<(), Failure> {
     let stop = stop::on_signals(false, None)
         .map_err(|error| Failure::other(format!("can't install signal handlers: {error}")))?;
-    create_data_dir(files, source, known, config, &stop).map_err(|why| {
+    create_data_dir(redis, source, known, config, &stop).map_err(|why| {
         Failure::other(format!(
             "can't import {}: {why}\nRedis' files are unchanged, so Redis can still start with \
              them. The next start of Quorate repeats the import. To select or skip keys, move the \
@@ -51,7 +52,7 @@ pub(super) fn import(
         return Ok(());
     }
     // The new process must inherit the operator's umask.
-    rustix::process::umask(files.umask);
+    rustix::process::umask(redis.files.umask);
     let mut args = std::env::args_os();
     let error = match std::env::current_exe() {
         Ok(binary) => Command::new(binary).arg0(args.next().unwrap_or_default()).args(args).exec(),
@@ -61,15 +62,18 @@ pub(super) fn import(
 }
 
 fn create_data_dir(
-    files: &DataFiles,
+    redis: &RedisConfig,
     source: &Path,
     known: &KnownFiles,
     mut config: ServerConfig,
     stop: &Stop,
 ) -> Result<(), String> {
+    let files = &redis.files;
     let (temporary, data_dir) = (files.dir.join("quorate.importing"), files.data_dir());
     tracing::info!("importing {}; clients can connect afterwards", source.display());
-    let redis_bytes = memory_fit::used_by_redis(files, source);
+    // Without `maxmemory`, Redis never evicts, whatever its policy.
+    let has_limit = redis.flags.get("max-memory").is_some();
+    let redis_bytes = memory_fit::used_by_redis(files, source).filter(|_| has_limit);
     let fit = MemoryFit::new(&config.node, memory::default_limit(), redis_bytes);
     // The configured limit and eviction policy apply from the next start on.
     config.node.eviction_policy = EvictionPolicy::NoEviction;

@@ -98,6 +98,9 @@ impl StartPlan {
             }
             None => None,
         };
+        if import.as_ref().is_none_or(|source| is_without_data(files, source)) {
+            check_unused_file(files)?;
+        }
         if let Some(source) = import.take_if(|_| !may_import)
             && !is_without_data(files, &source)
         {
@@ -176,6 +179,27 @@ impl KnownFiles {
             data_dir.join(RECORD).display()
         ))
     }
+}
+
+/// Checks that the kind of file which `appendonly` does not select contains no data. Call this if
+/// the first start would serve an empty database, which Redis does after that directive has
+/// changed.
+fn check_unused_file(files: &DataFiles) -> Result<(), String> {
+    let (unused, advice) = match files.is_append_only {
+        true => (files.locate(FileKind::Dump)?, "move the append-only files away"),
+        false => {
+            let enabled = DataFiles { is_append_only: true, ..files.clone() };
+            (enabled.append_only()?, "set appendonly yes")
+        }
+    };
+    let has_data =
+        |path: &PathBuf| files.loaded_files(path).is_some() && !is_without_data(files, path);
+    let Some(unused) = unused.filter(has_data) else { return Ok(()) };
+    Err(format!(
+        "{} contains data, but the file that appendonly selects is missing or empty. To import the \
+         data, {advice}. To start with an empty database, move {0} away",
+        unused.display()
+    ))
 }
 
 /// Returns the error for a data file at `path` that the record does not list.

@@ -15,7 +15,7 @@ use super::data_files::DataFiles;
 
 const MB: u64 = 1 << 20;
 /// Redis counts as full from this percentage of the limit on.
-const FULL_PERCENT: u64 = 80;
+const FULL_PERCENT: u64 = 95;
 /// Imported data may use this percentage of the limit.
 const USABLE_PERCENT: u64 = 90;
 /// The sample of a cache aims at this percentage of the limit, because its size is an estimate.
@@ -33,14 +33,14 @@ pub(super) struct MemoryFit {
 }
 
 impl MemoryFit {
-    /// `redis_bytes` is Redis' memory usage, if that is known.
+    /// `redis_bytes` is Redis' memory usage, if that is known and Redis had a limit.
     pub(super) fn new(
         node: &quorate_node::Config,
         host_bytes: u64,
         redis_bytes: Option<u64>,
     ) -> Self {
         let limit_bytes = node.max_memory_bytes;
-        let was_full = redis_bytes.is_none_or(|used| used >= limit_bytes / 100 * FULL_PERCENT);
+        let was_full = redis_bytes.is_some_and(|used| used >= limit_bytes / 100 * FULL_PERCENT);
         let is_cache = matches!(node.eviction_policy, EvictionPolicy::AllKeys(_));
         Self { limit_bytes, host_bytes, is_full_cache: is_cache && was_full }
     }
@@ -126,8 +126,8 @@ mod tests {
     fn only_a_cache_that_was_full_in_redis_may_lose_keys() {
         for (policy, redis_mb, may_lose_keys) in [
             ("allkeys-lru", Some(199), true),
-            ("allkeys-lfu", None, true),
-            ("allkeys-lru", Some(132), false),
+            ("allkeys-lfu", None, false),
+            ("allkeys-lru", Some(172), false),
             ("volatile-lru", Some(199), false),
             ("noeviction", None, false),
         ] {

@@ -217,9 +217,15 @@ impl Session {
     fn pairs(&self, args: Args<'_>) -> Result<Vec<NameValuePair>, Reply> {
         let unknown = |name: &[u8]| {
             let name = shown(name);
-            let hint = similar_flag(&name).map_or_else(String::new, |flag| {
-                format!(". `quorate config set {flag} VALUE` changes it on all members")
-            });
+            let hint = match similar_flag(&name) {
+                Some(flag) => {
+                    format!(". `quorate config set {flag} VALUE` changes it on all members")
+                }
+                None if name.eq_ignore_ascii_case("requirepass") => {
+                    ". `ACL SETUSER default resetpass >PASSWORD` changes the password".to_owned()
+                }
+                None => String::new(),
+            };
             Reply::err(format!(
                 "Unknown option or number of arguments for CONFIG SET - '{name}'{hint}"
             ))

@@ -287,6 +287,7 @@ fn save_status(facts: &InfoData<'_>) -> SaveStatus {
     let backup = status.backup.as_ref().and_then(|backup| backup.history.last.as_ref());
     SaveStatus {
         is_append_only: false,
+        is_rewrite_due: false,
         has_refused_rewrite: false,
         is_running: false,
         has_failed: status.alarms.iter().any(|alarm| alarm.kind == AlarmKind::BackupFailed),
@@ -308,9 +309,11 @@ fn persistence(facts: &InfoData<'_>, lines: &mut InfoLines) {
     lines.put("rdb_last_save_time", saves.saved_ms / 1000);
     lines.put("rdb_last_bgsave_status", if saves.has_failed { "err" } else { "ok" });
     lines.put("rdb_saves", saves.count);
-    lines.put("aof_enabled", 1);
+    // Without Redis' files, the Raft log takes the place of the append-only file.
+    let has_files = facts.session.server.saver.borrow().is_some();
+    lines.put("aof_enabled", u8::from(saves.is_append_only || !has_files));
     lines.put("aof_rewrite_in_progress", u8::from(saves.is_rewriting()));
-    lines.put("aof_rewrite_scheduled", 0);
+    lines.put("aof_rewrite_scheduled", u8::from(saves.is_rewrite_due && !saves.is_running));
     lines.put("aof_last_bgrewrite_status", if saves.has_rewrite_failed() { "err" } else { "ok" });
     let mut groups = status.shard_members().chain([status]);
     let writable = groups.all(|it| it.read_only.is_none() && it.stopped.is_none());

@@ -3,7 +3,8 @@
 //! `shutdown` implements.
 //!
 //! Other nodes have no such file, so these commands are not in the command table. They use the ID
-//! of SYNC, which produces the same file. SYNC's ACL rules and statistics therefore cover them.
+//! of SYNC, which produces the same file. SYNC's statistics therefore cover them, but ACL rules
+//! apply by name, as in Redis.
 
 use std::cell::{Cell, RefCell};
 use std::pin::Pin;
@@ -28,8 +29,9 @@ use crate::session::{DispatchResult, Session};
 use crate::words::is;
 
 /// Stores an RDB stream, which ends with an empty chunk if it is complete. The future must succeed
-/// only once the complete file is durable. An error says why the file was not stored.
-pub type StoreDump = Box<dyn Fn(Backup) -> Pin<Box<dyn Future<Output = Result<(), String>>>>>;
+/// only once the complete file is durable. An error says why the file was not stored. The second
+/// argument is true if the append-only file must be replaced too.
+pub type StoreDump = Box<dyn Fn(Backup, bool) -> Pin<Box<dyn Future<Output = Result<(), String>>>>>;
 
 /// The error for BGREWRITEAOF. After a success, a backup script would copy outdated files.
 const NO_REWRITE: &str = "BGREWRITEAOF requires the directive appendonly yes; send BGSAVE and copy \
@@ -49,7 +51,7 @@ pub struct SaveOptions {
     pub saved_ms: Option<u64>,
     /// The initial value of the setting `save`.
     pub rules: SaveRules,
-    /// `store` also replaces the append-only file.
+    /// The initial value of the setting `appendonly`.
     pub is_append_only: bool,
     /// The CONFIG settings with which scripts find the server and its files.
     pub settings: Vec<ConfigParameter>,
@@ -75,6 +77,11 @@ const fn row(name: &'static str, arity: i32) -> Spec {
         .flags(Flags::NO_MULTI)
 }
 
+fn yes_or_no(text: &str) -> Result<&'static str, String> {
+    let word = ["yes", "no"].into_iter().find(|word| text.eq_ignore_ascii_case(word));
+    word.ok_or_else(|| "argument must be 'yes' or 'no'".to_owned())
+}
+
 /// The state of the node's RDB file, as INFO reports it.
 #[derive(Clone, Copy, Debug, Default)]
 #[expect(clippy::struct_excessive_bools, reason = "they are independent fields of INFO")]
@@ -84,6 +91,8 @@ pub(crate) struct SaveStatus {
     pub(crate) has_failed: bool,
     /// Each save also rewrites the append-only file.
     pub(crate) is_append_only: bool,
+    /// CONFIG SET has enabled the append-only file, and no save has written that file yet.
+    pub(crate) is_rewrite_due: bool,
     /// A client's BGREWRITEAOF was refused, and no save has succeeded since then.
     pub(crate) has_refused_rewrite: bool,
     /// The Unix time of the most recent successful save.
@@ -146,8 +155,19 @@ impl Saver {
     /// Stores the export, and returns the log index of its state.
     async fn store(&self, export: Backing) -> Result<u64, String> {
         let backup = export.await.map_err(|error| error.to_string())?;
-        let index = backup.index;
-        (self.store)(backup).await.map(|()| index)
+        let (index, is_append_only) = (backup.index, self.status.get().is_append_only);
+        (self.store)(backup, is_append_only).await?;
+        if is_append_only {
+            self.status.set(SaveStatus { is_rewrite_due: false, ..self.status.get() });
+        }
+        Ok(index)
+    }
+
+    /// Applies CONFIG SET appendonly. As in Redis, enabling the file causes a rewrite.
+    fn set_append_only(&self, is_append_only: bool) {
+        let before = self.status.get();
+        let is_rewrite_due = is_append_only && (before.is_rewrite_due || !before.is_append_only);
+        self.status.set(SaveStatus { is_append_only, is_rewrite_due, ..before });
     }
 
     fn finish(&self, result: &Result<u64, String>, counts: ChangeCounts, clock: &dyn Clock) {
@@ -175,6 +195,8 @@ impl Saver {
         let since_save = now.since(self.saved_at.get());
         if status.is_running {
             None
+        } else if status.is_rewrite_due {
+            Some(0)
         } else if rules.is_empty() && status.is_append_only {
             SaveRules::default().changes_due(since_save)
         } else {
@@ -199,6 +221,14 @@ impl PerThreadServer {
         });
         self.saver.replace(Some(Rc::clone(&saver)));
         self.env.tasks.spawn(Box::pin(Rc::clone(self).save_by_rules(Rc::clone(&saver))));
+        let (switch, initial) = (Rc::clone(&saver), if is_append_only { "yes" } else { "no" });
+        let set_append_only = move |word| switch.set_append_only(word == "yes");
+        settings.push(ConfigParameter::changeable(
+            "appendonly",
+            initial,
+            yes_or_no,
+            set_append_only,
+        ));
         let set_rules = move |rules| drop(saver.rules.replace(rules));
         settings.push(ConfigParameter::changeable(
             "save",
@@ -218,7 +248,7 @@ impl PerThreadServer {
             if let Some(changes) = saver.changes_due(clock.now())
                 && !self.is_loading()
                 && saver.status.get().changes(&self.api().status()) >= changes
-                && self.begin_save(Rc::clone(&saver)).await.is_err()
+                && self.begin_save(Rc::clone(&saver), Consistency::Linearizable).await.is_err()
             {
                 clock.sleep(RETRY_PAUSE).await;
             } else {
@@ -237,11 +267,12 @@ impl PerThreadServer {
     pub(super) fn begin_save(
         &self,
         saver: Rc<Saver>,
+        consistency: Consistency,
     ) -> impl Future<Output = Result<u64, String>> + use<> {
         saver.status.set(SaveStatus { is_running: true, ..saver.status.get() });
         let counts = ChangeCounts::of(&self.api().status());
         let options = Export { target: saver.target, ..Export::default() };
-        let export = self.api().export(options, Consistency::Linearizable);
+        let export = self.api().export(options, consistency);
         let env = self.env.clone();
         async move {
             let result = saver.store(export).await;
@@ -291,7 +322,7 @@ impl Session {
             Ok(record) => record,
             Err(error) => return self.answer(&Err(error)),
         };
-        let saving = self.server.begin_save(saver);
+        let saving = self.server.begin_save(saver, Consistency::Linearizable);
         let saved = async move {
             let result = saving.await;
             record.end(if result.is_ok() { Outcome::Ok } else { Outcome::Failed });

@@ -9,7 +9,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use quorate_api::audit::{Outcome, Record, Subject};
-use quorate_api::{Args, Reply};
+use quorate_api::{Args, Consistency, Reply};
 
 use super::save::Saver;
 use crate::server::PerThreadServer;
@@ -57,17 +57,18 @@ impl PerThreadServer {
         // Redis leaves a complete append-only file even after SHUTDOWN NOSAVE.
         let is_enabled = saver.status.get().is_append_only
             || saver.has_shutdown_saved.get().unwrap_or(has_rules);
-        is_enabled && self.api().status().members.len() == 1
+        // A node that has not joined a cluster has no data.
+        is_enabled && !self.api().status().members.is_empty()
     }
 
     /// Saves the RDB file unless it is already current. Call this once clients can no longer write.
     /// Returns true if the file is current. A failure is logged.
     pub async fn save_at_exit(&self) -> bool {
         let Some(saver) = self.saver.borrow().clone() else { return false };
-        let status = self.api().status();
-        // The log index does not cover the writes to shards.
-        let is_current =
-            status.shards.is_empty() && saver.status.get().saved_index == status.applied;
+        let (status, saves) = (self.api().status(), saver.status.get());
+        // The applied index covers neither shards nor the writes that other members have applied.
+        let is_alone = status.shards.is_empty() && status.members.len() == 1;
+        let is_current = is_alone && saves.saved_index == status.applied && !saves.is_rewrite_due;
         is_current || self.save_next(&saver).await
     }
 
@@ -76,7 +77,16 @@ impl PerThreadServer {
         while saver.status.get().is_running {
             self.env.clock.sleep(POLL_PAUSE).await;
         }
-        self.begin_save(Rc::clone(saver)).await.is_ok()
+        let save = async |consistency| self.begin_save(Rc::clone(saver), consistency).await.is_ok();
+        if self.api().status().members.len() == 1 {
+            return save(Consistency::Linearizable).await;
+        }
+        // The last members of a cluster that is being stopped have no majority.
+        if self.api().status().leader != 0 && save(Consistency::Linearizable).await {
+            return true;
+        }
+        tracing::warn!("saving this node's own state, which can lack the other nodes' last writes");
+        save(Consistency::Stale { max_staleness: None }).await
     }
 
     /// Counts the connections that are not waiting in a blocking command.
