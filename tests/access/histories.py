@@ -82,6 +82,15 @@ def administer(prober: Prober, grants: set[Grant], change: str) -> tuple[Route, 
     return None
 
 
+def kept_passwords(prober: Prober, start: Start, grants: set[Grant]) -> list[str]:
+    """Returns the passwords that an unconfigured `default` has kept from earlier starts. Redis would have them after ACL SAVE."""
+    if start.requirepass or "default" in start.users or not grants:
+        return []
+    route = min(grant.route for grant in grants)
+    accepted = [password for password in [*PASSWORDS, "any"] if prober.converse(route, "default", None, [f"AUTH default {password}"]) == [True]]
+    return [] if "any" in accepted else accepted
+
+
 def check_join(binary: Path, work: Path, grants: set[Grant]) -> int:
     """A member can do everything, so a node without credentials may join only if a client without any can. Returns the number of refused joins."""
     anonymous = {grant.action for grant in grants if grant.password is None and grant.route.transport != "certificate"}
@@ -114,8 +123,10 @@ def check_start(prober: Prober, start: Start, programs: tuple[Path, Path], work:
     before: set[Grant] = set()
     after: set[Grant] = set()
     applied, joins = [], 0
+    kept: list[str] = []
     if quorate := launch(programs[0], work / "quorate", start, []):
         before = after = prober.grants(tls_ports, has_http=True)
+        kept = [] if is_first else kept_passwords(prober, start, before)
         applied = [(change, login) for change in start.changes if (login := administer(prober, before, change))]
         if applied:
             after = prober.grants(tls_ports, has_http=True)
@@ -135,6 +146,8 @@ def check_start(prober: Prober, start: Start, programs: tuple[Path, Path], work:
         if change == "default nopass" and start.requirepass:
             # Quorate then requires `requirepass`, whereas Redis admits every client, or in protected mode every local client.
             change = f"default resetpass >{start.requirepass}"
+        elif change == "default >three":
+            change = " ".join([change, *(f">{password}" for password in kept)])
         assert prober.converse(*login, [f"ACL SETUSER {change}"]) == [True], f"only Quorate permits the change {change} at {start}"
         if change == EXTRA_USER:
             kept_users[:] = [EXTRA_USER]
