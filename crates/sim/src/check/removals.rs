@@ -12,6 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_api::Status;
 use quorate_api::shards::ShardId;
+use quorate_consensus::MembershipConfig;
 use quorate_node::shards::Layout;
 
 use super::violation::Violation;
@@ -28,6 +29,8 @@ struct Table {
     left: BTreeSet<String>,
     /// The smallest number of voters that any placement of this group has specified.
     placed: Option<usize>,
+    /// The voters that a swap has replaced. During its joint configuration, both nodes have a vote.
+    swapped: BTreeSet<u64>,
 }
 
 impl Table {
@@ -48,11 +51,12 @@ impl Table {
         self.members.values().any(|it| *it == row)
     }
 
-    /// Returns true if a voter was demoted before its replacement was promoted. A swap promotes and
-    /// demotes in one entry, so it never reduces the number of voters.
+    /// Returns true if a voter was demoted before its replacement was promoted. A swap does both in
+    /// one change, so it never reduces the number of voters.
     fn takes_vote_first(&self, before: &Rows) -> bool {
         let voters = |rows: &Rows| rows.values().filter(|(_, votes)| *votes).count();
-        before.values().any(|&(node, voted)| voted && self.has((node, false)))
+        let is_demoted = |node| self.has((node, false)) && !self.swapped.contains(&node);
+        before.values().any(|&(node, voted)| voted && is_demoted(node))
             && voters(&self.members) < voters(before)
             && Some(voters(&self.members)) < self.placed
     }
@@ -68,6 +72,15 @@ pub struct Removals {
 }
 
 impl Removals {
+    /// Records the voters that `configuration` of `shard` replaces by as many new voters.
+    pub fn see_swap(&mut self, shard: ShardId, configuration: &MembershipConfig) {
+        let MembershipConfig { voters, voters_outgoing, .. } = configuration;
+        if !voters_outgoing.is_empty() && voters.len() >= voters_outgoing.len() {
+            let replaced = voters_outgoing.iter().filter(|node| !voters.contains(node));
+            self.shards.entry(shard).or_default().swapped.extend(replaced.map(|node| node.0));
+        }
+    }
+
     /// Checks the statuses of the running members. `stopped` lists the group and node ID of each
     /// replica that its node has stopped.
     pub fn see(
@@ -134,5 +147,8 @@ mod tests {
         let after = |votes| Table { members: rows(votes), placed: Some(4), ..Table::default() };
         assert!(after([true, false, true, false]).takes_vote_first(&before));
         assert!(!after([true, false, true, true]).takes_vote_first(&before));
+        let joint = rows([true; 4]);
+        let swap = Table { swapped: [2].into(), ..after([true, false, true, true]) };
+        assert!(!swap.takes_vote_first(&joint));
     }
 }

@@ -195,6 +195,9 @@ impl SimulationObserver for MemberObserver {
         configuration: &MembershipConfig,
     ) {
         self.watch.most_voters.update(|most| most.max(configuration.voters.len()));
+        if let Some(shard) = self.group.filter(|group| *group != ShardId::ROOT) {
+            self.watch.removals.borrow_mut().see_swap(shard, configuration);
+        }
         if self.group == Some(ShardId::ROOT) {
             let layouts =
                 catalog.layout().cloned().into_iter().chain(self.watch.applied_layout.take());
