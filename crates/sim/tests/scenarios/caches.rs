@@ -314,8 +314,12 @@ fn overstay(seed: u64, engine: EngineKind, shards: u16, fault: Fault) -> Option<
     assert!(scene.longest < Duration::from_millis(500), "without faults: {:?}", scene.longest);
     let patience = 36 * tick;
     scene.suffer(fault, patience);
-    let cached: usize = scene.caches.iter().map(|cache| cache.borrow().len()).sum();
-    assert!(cached > 50, "seed {seed}: only {cached} values are cached at the end");
+    // Writes keep invalidating values, so the number of cached values fluctuates.
+    let has_refilled = (0..10).any(|_| {
+        scene.watch_for(Duration::from_millis(100));
+        scene.caches.iter().map(|cache| cache.borrow().len()).sum::<usize>() > 50
+    });
+    assert!(has_refilled, "seed {seed}: the caches do not refill");
     // Allow for the node's check once per tick, and for a client's pause between reads.
     scene.longest.checked_sub(patience + tick + Duration::from_millis(120))
 }
