@@ -85,7 +85,8 @@ impl Service {
         let pipeline =
             ["EXISTS k", "CONFIG GET maxmemory-policy", "CONFIG GET notify-keyspace-events"];
         until("the first read", || {
-            TcpStream::connect(&self.addr).ok()?;
+            // The start's check of the port can accept a connection, and then reset it.
+            ask(&self.addr, "PING")?;
             let lines = self.converse(&pipeline, 11);
             lines[0].starts_with(':').then(|| [lines[5].clone(), lines[10].clone()])
         })

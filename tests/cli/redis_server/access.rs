@@ -218,7 +218,8 @@ fn a_login_during_the_start_lasts_or_gets_loading() {
     assert_eq!(node.process.terminate(), Some(0));
 
     let mut node = service.spawn(&mut service.command("--requirepass p"));
-    let mut early = BufReader::new(until("the port", || TcpStream::connect(&service.addr).ok()));
+    until("the first reply", || ask(&service.addr, "PING"));
+    let mut early = BufReader::new(TcpStream::connect(&service.addr).unwrap());
     let mut ask_early = |command: &str| {
         write!(early.get_mut(), "{command}\r\n").unwrap();
         (&mut early).lines().next().unwrap().unwrap()
