@@ -218,13 +218,17 @@ fn a_login_during_the_start_lasts_or_gets_loading() {
     assert_eq!(node.process.terminate(), Some(0));
 
     let mut node = service.spawn(&mut service.command("--requirepass p"));
-    until("the first reply", || ask(&service.addr, "PING"));
-    let mut early = BufReader::new(TcpStream::connect(&service.addr).unwrap());
+    // The start's check of the port can accept a connection, and then reset it.
+    let mut early = until("the first login", || {
+        let mut early = BufReader::new(TcpStream::connect(&service.addr).ok()?);
+        early.get_mut().write_all(b"AUTH p\r\n").ok()?;
+        assert_eq!((&mut early).lines().next()?.ok()?, "+OK");
+        Some(early)
+    });
     let mut ask_early = |command: &str| {
         write!(early.get_mut(), "{command}\r\n").unwrap();
         (&mut early).lines().next().unwrap().unwrap()
     };
-    assert_eq!(ask_early("AUTH p"), "+OK");
     let other = service.converse(&["AUTH app a"], 1).remove(0);
     assert!(other == "+OK" || other.starts_with("-LOADING"), "{other}");
     node.process.says("Ready to accept connections");
