@@ -10,9 +10,9 @@ use quorate_env::{Env, Stream, timeout};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::nonce::Nonce;
-use super::passwords::{UNKNOWN_ACCEPTOR, is_answered_by_member};
+use super::passwords::{Credential, UNKNOWN_ACCEPTOR, UNKNOWN_DIALLER, is_expected};
 use super::secret::{ACCEPTOR, DIALLER};
-use super::{ConnectionPurpose, HandshakeAcceptance, Hello, Secret, encrypted};
+use super::{ConnectionPurpose, HandshakeAcceptance, Hello, Passwords, Secret, encrypted};
 
 /// The maximum size of a handshake message.
 pub(super) const HANDSHAKE_BYTES_MAX: usize = 4096;
@@ -121,8 +121,15 @@ async fn dial_one(
     addr: &str,
     hello: &Hello,
 ) -> Result<DialledConnection, DialError> {
-    let stream = env.net.connect(addr).await?;
-    shake(env, secret, stream, hello).await
+    let mut first_failure = None;
+    for credential in Credential::for_dialler(secret, hello) {
+        let stream = env.net.connect(addr).await?;
+        match shake(env, secret, &credential, stream, hello).await {
+            Err(DialError::Stranger(why)) => drop(first_failure.get_or_insert(why)),
+            result => return result,
+        }
+    }
+    Err(DialError::Stranger(first_failure.unwrap_or_else(|| UNKNOWN_DIALLER.to_owned())))
 }
 
 /// Resolves `addrs` to a list of addresses, in order and without duplicates. A name that can't be
@@ -147,31 +154,42 @@ pub async fn all_addrs(env: &Env, addrs: &[String]) -> Vec<String> {
 async fn shake(
     env: &Env,
     secret: &Secret,
+    credential: &Credential,
     mut stream: Box<dyn Stream>,
     hello: &Hello,
 ) -> Result<DialledConnection, DialError> {
-    let passwords = secret.password_keys();
-    let password = passwords.iter().flatten().next();
-    let nonce = Nonce::draw(env, hello.info.run).offering(secret, b"");
-    let nonce = password.map_or(nonce, |key| nonce.announcing(key));
-    let said = hello.encode(&nonce);
+    let key = credential.key(secret);
+    let nonce = Nonce::draw(env, hello.info.run);
+    let nonce = if secret.is_empty() { nonce.announcing(key) } else { nonce.offering(secret, b"") };
+    let mut masked = hello.clone();
+    credential.mask(&nonce, [&mut masked.info.instance, &mut masked.to_instance]);
+    let said = masked.encode(&nonce);
     stream.write_all(&PEER_MAGIC).await?;
     put_message(&mut stream, &said).await?;
     let HelloResponse { welcome: heard, offer, proof } =
         hear_welcome(env, secret, &mut stream, &said).await?;
-    let welcome = HandshakeAcceptance::decode(heard.clone()).map(|(welcome, _)| welcome);
+    let welcome = HandshakeAcceptance::decode(heard.clone()).map(|(mut welcome, nonce)| {
+        credential.mask(&nonce, [&mut welcome.info.instance]);
+        welcome
+    });
+    let unknown = || DialError::Stranger(UNKNOWN_ACCEPTOR.to_owned());
+    let is_key = matches!(credential, Credential::Key(_));
+    if is_key && !heard.is_empty() && !key.verify(ACCEPTOR, &[&said, &heard], &proof) {
+        return Err(unknown());
+    }
     if let Some(why) = welcome.iter().find_map(|it| hello.info.mismatch(&it.info)) {
         return Err(DialError::Refused(why));
     }
+    let is_unexpected = secret.passwords().is_some_and(Passwords::is_required)
+        && welcome.iter().any(|it| !is_expected(hello, &it.info, credential));
     let mut stream = if let Some(shown) = offer {
         let talk = encrypted::dialled(secret, stream, shown, [&said, &heard]);
         timeout(env, HANDSHAKE_TIME, talk).await.unwrap_or(Err(DialError::Slow))?
     } else {
-        let password = password.filter(|key| key.verify(ACCEPTOR, &[&said, &heard], &proof));
-        let proof_of_ours = answer(password.unwrap_or(secret), [&said, &heard], &proof)?;
-        let is_member = welcome.iter().any(|it| is_answered_by_member(hello, &it.info));
-        if passwords.is_some() && password.is_none() && !is_member {
-            return Err(DialError::Stranger(UNKNOWN_ACCEPTOR.to_owned()));
+        let proof_of_ours = answer(key, [&said, &heard], &proof)?;
+        // A node that has proven no key must not receive a join request.
+        if is_unexpected && hello.to.0 == 0 {
+            return Err(unknown());
         }
         put_message(&mut stream, &proof_of_ours).await?;
         stream
@@ -179,6 +197,7 @@ async fn shake(
     let welcome = welcome.map_err(|error| DialError::Stranger(error.to_string()))?;
     let verdict = take_message(&mut stream).await?;
     match verdict.split_first() {
+        Some((1, _)) if is_unexpected => Err(unknown()),
         Some((1, _)) => Ok(DialledConnection { welcome, stream, is_encrypted: offer.is_some() }),
         Some((_, reason)) => Err(DialError::Refused(String::from_utf8_lossy(reason).into_owned())),
         None => Err(DialError::Stranger(

@@ -18,7 +18,7 @@ use super::frame::{Deframer, TURN_BYTES_MAX};
 use super::inbox::TrafficKind;
 use super::node_info::NodeInfo;
 use super::nonce::Nonce;
-use super::passwords::{UNKNOWN_DIALLER, is_from_member};
+use super::passwords::{Credential, Passwords, UNKNOWN_DIALLER};
 use super::secret::{ACCEPTOR, DIALLER};
 use super::{
     ConnectionPurpose, FrameKind, HandshakeAcceptance, Hello, Inbox, LinkKind, PeerAdmissionPolicy,
@@ -45,12 +45,13 @@ pub async fn accept(
     let shaken =
         quorate_env::timeout(env, HANDSHAKE_TIME, shake(env, secret, admission, stream)).await;
     let shaken = shaken.unwrap_or_else(|| Err(io::ErrorKind::TimedOut.into()));
-    let (hello, mut stream) =
+    let Accepted { hello, mut stream, is_old } =
         shaken.inspect_err(|error| tracing::debug!(%addr, %error, "handshake failed")).ok()??;
     match hello.purpose {
         ConnectionPurpose::Control | ConnectionPurpose::Bulk => {
             let beat = KeepaliveTimer::new(env, beat_every);
             let _speaking = ConnectedPeerGuard::of(admission, &hello.info);
+            let _old_link = secret.passwords().filter(|_| is_old).map(Passwords::hold_old_link);
             if let Err(error) = read_frames(admission, inbox, &hello, beat, stream).await {
                 tracing::debug!(from = hello.info.node.0, %error, "peer connection ended");
             }
@@ -82,30 +83,41 @@ fn admit_relay(admission: &dyn PeerAdmissionPolicy, hello: &Hello) -> Result<(),
     is_heard.then_some(()).ok_or_else(|| format!("{} is no longer a member", hello.info.name))
 }
 
+/// An incoming connection whose handshake has succeeded.
+struct Accepted {
+    hello: Hello,
+    stream: Box<dyn Stream>,
+    /// The dialler has announced no key, as nodes of 0.6.0 do.
+    is_old: bool,
+}
+
 /// Performs the accepting side of the handshake. Returns `None` if the peer was rejected.
 async fn shake(
     env: &Env,
     secret: &Secret,
     admission: &dyn PeerAdmissionPolicy,
     mut stream: Box<dyn Stream>,
-) -> io::Result<Option<(Hello, Box<dyn Stream>)>> {
+) -> io::Result<Option<Accepted>> {
     let mut magic = [0; PEER_MAGIC.len()];
     stream.read_exact(&mut magic).await?;
     let said = take_message(&mut stream).await?;
-    let (hello, nonce) = match Hello::decode(said.clone()) {
+    let (mut hello, nonce) = match Hello::decode(said.clone()) {
         Ok(hello) if magic == PEER_MAGIC => hello,
         Ok(_) => return Ok(None),
         Err(error) => return refuse_hello(stream, &error.to_string()).await.map(|()| None),
     };
-    let Some(secret) = &key_for(secret, admission, (&hello, &nonce)) else {
+    let Some(credential) = &Credential::for_acceptor(secret, admission, (&hello, &nonce)) else {
         tracing::debug!(addr = %stream.peer_addr(), "refused a node that lacks the password");
         return refuse_hello(stream, UNKNOWN_DIALLER).await.map(|()| None);
     };
+    credential.mask(&nonce, [&mut hello.info.instance, &mut hello.to_instance]);
+    let is_old = !nonce.announces(credential.key(secret));
     let mut info = admission.info();
     if hello.purpose == ConnectionPurpose::MemoryCapacity {
         info.max_memory_bytes = admission.memory_capacity_bytes();
     }
-    let Some(mut stream) = prove(env, secret, info, stream, (&said, nonce)).await? else {
+    let Some(mut stream) = prove(env, (secret, credential), info, stream, (&said, nonce)).await?
+    else {
         return Ok(None);
     };
     let verdict = match hello.purpose {
@@ -116,7 +128,7 @@ async fn shake(
         ConnectionPurpose::Probe | ConnectionPurpose::MemoryCapacity => Ok(()),
         ConnectionPurpose::Relay | ConnectionPurpose::Shard(_) => admit_relay(admission, &hello),
         // The caller accepts or rejects a join request once the membership change is committed.
-        ConnectionPurpose::Join => return Ok(Some((hello, stream))),
+        ConnectionPurpose::Join => return Ok(Some(Accepted { hello, stream, is_old })),
     };
     match verdict {
         Ok(()) => put_message(&mut stream, &[1]).await?,
@@ -126,7 +138,7 @@ async fn shake(
             return Ok(None);
         }
     }
-    Ok(Some((hello, stream)))
+    Ok(Some(Accepted { hello, stream, is_old }))
 }
 
 /// Sends an empty WELCOME and then the reason, which every wire format can read.
@@ -135,29 +147,19 @@ async fn refuse_hello(mut stream: Box<dyn Stream>, reason: &str) -> io::Result<(
     put_message(&mut stream, reason.as_bytes()).await
 }
 
-/// Returns the key that the dialler must prove, or `None` if the dialler is a stranger without the
-/// password.
-fn key_for(
-    secret: &Secret,
-    admission: &dyn PeerAdmissionPolicy,
-    (hello, nonce): (&Hello, &Nonce),
-) -> Option<Secret> {
-    let Some(keys) = secret.password_keys() else { return Some(secret.clone()) };
-    let announced = keys.into_iter().find(|key| nonce.announces(key));
-    announced.or_else(|| is_from_member(admission, hello).then(|| secret.clone()))
-}
-
 /// Sends WELCOME, and exchanges the proofs of the secret. Returns the connection if the dialler
 /// knows the secret; it is encrypted if both sides can do that.
 async fn prove(
     env: &Env,
-    secret: &Secret,
+    (secret, credential): (&Secret, &Credential),
     info: NodeInfo,
     mut stream: Box<dyn Stream>,
     (hello, nonce): (&[u8], Nonce),
 ) -> io::Result<Option<Box<dyn Stream>>> {
-    let welcome = HandshakeAcceptance { info, wall_ms: env.clock.wall_ms() };
+    let secret = credential.key(secret);
+    let mut welcome = HandshakeAcceptance { info, wall_ms: env.clock.wall_ms() };
     let own = Nonce::draw(env, welcome.info.run);
+    credential.mask(&own, [&mut welcome.info.instance]);
     if let Some(shared) = &secret.accepted().find(|it| nonce.offer(it, b"").is_some()) {
         let ours = welcome.encode(&own.offering(shared, hello));
         put_message(&mut stream, &ours).await?;

@@ -5,15 +5,15 @@
 //! ```text
 //! run u64 | random, 16 bytes | random, 8 bytes
 //!                            | or an offer: what the sender shows u8 | MAC, 7 bytes
-//!                            | or, in HELLO, a password: 3 u8 | MAC, 7 bytes
+//!                            | or, in HELLO, without a secret: 3 u8 | MAC, 7 bytes
 //! ```
 //!
 //! The MAC uses the cluster's secret. It covers the nonce up to the MAC, and in WELCOME also the
 //! HELLO that it answers. So a node never starts an expensive TLS handshake for a stranger. Random
 //! bytes look like an offer once in 2^56 handshakes; that handshake fails, and the next one works.
 //!
-//! A password's MAC selects the key for the proofs that follow. The acceptor thus never gives a
-//! stranger a proof against which to test guesses.
+//! Without a secret, the MAC selects the [key](super::passwords) for the proofs that follow. The
+//! acceptor thus never gives a stranger a proof against which to test guesses.
 
 use quorate_env::Env;
 use quorate_env::cipher::Shown;
@@ -28,10 +28,11 @@ const OFFER: usize = 24;
 const MAC: usize = 25;
 
 const LABEL: &[u8] = b"quorate offer 1";
+const PAD_LABEL: &[u8] = b"quorate mask 1";
 
 const SHOWN: [(u8, Shown); 2] = [(1, Shown::Key), (2, Shown::Certificate)];
-/// The tag of a password, in the position of [`SHOWN`].
-const PASSWORD: u8 = 3;
+/// The tag of an announced key, in the position of [`SHOWN`].
+const KEY: u8 = 3;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Nonce([u8; BYTES]);
@@ -62,14 +63,19 @@ impl Nonce {
         shown.map_or(self, |(tag, _)| self.signed(*tag, secret, answered))
     }
 
-    /// Announces that the sender of this HELLO will prove the password of `key`.
+    /// Announces that the sender of this HELLO will prove `key`.
     pub(super) fn announcing(self, key: &Secret) -> Self {
-        self.signed(PASSWORD, key, b"")
+        self.signed(KEY, key, b"")
     }
 
-    /// Returns true if the sender has announced the password of `key`.
+    /// Returns true if the sender has announced `key`.
     pub(super) fn announces(&self, key: &Secret) -> bool {
-        self.signed_tag(key, b"") == Some(PASSWORD)
+        self.signed_tag(key, b"") == Some(KEY)
+    }
+
+    /// Returns 32 bytes that only a node with `key` can compute, for use in this nonce's message.
+    pub(super) fn pad(&self, key: &Secret) -> Vec<u8> {
+        key.prove(PAD_LABEL, &[&self.0])
     }
 
     fn signed(mut self, tag: u8, secret: &Secret, answered: &[u8]) -> Self {

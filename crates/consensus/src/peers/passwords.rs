@@ -1,12 +1,17 @@
 //! Keeps strangers out of a cluster that has a password for clients, but no cluster secret.
 //!
 //! The hash of the password then takes the role of the secret. Members can have different
-//! passwords during a rotation, and nodes of 0.6.0 prove none, so a member may instead identify
-//! itself by the random ID of a data directory. A node never shows that ID to a stranger.
+//! passwords during a rotation, so they may instead prove the random ID of a data directory, which
+//! only members know. Whichever key the two nodes prove also masks the IDs in their handshake, so a
+//! program that listens on the address of a stopped member learns none.
+//!
+//! Nodes of 0.6.0 and nodes without a password prove nothing, and send the IDs unmasked. A node
+//! with a password does that too, but only while a member of 0.6.0 is connected to it.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
-use super::{Hello, NodeInfo, PeerAdmissionPolicy};
+use super::nonce::Nonce;
+use super::{Hello, NodeInfo, PeerAdmissionPolicy, Secret};
 
 /// The reason with which a node refuses a connection from a stranger.
 pub(super) const UNKNOWN_DIALLER: &str = "the peer admits only nodes that know its password: start \
@@ -19,7 +24,14 @@ pub(super) const UNKNOWN_ACCEPTOR: &str = "the peer does not know this node's pa
 /// The hashes of the passwords that admit a node to the cluster. Clones share their content,
 /// because the passwords can change while the node runs.
 #[derive(Clone, Default)]
-pub struct Passwords(Arc<Mutex<Option<Vec<String>>>>);
+pub struct Passwords(Arc<Mutex<State>>);
+
+#[derive(Default)]
+struct State {
+    digests: Option<Vec<String>>,
+    /// Alive while a member of 0.6.0 is connected.
+    old_links: Weak<()>,
+}
 
 impl std::fmt::Debug for Passwords {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
@@ -31,22 +43,101 @@ impl Passwords {
     /// Replaces the hashes. This node proves the first one to other nodes. `None` admits every
     /// node, and an empty list admits only the existing members.
     pub fn set(&self, digests: Option<Vec<String>>) {
-        *self.digests() = digests;
+        self.state().digests = digests;
     }
 
-    pub(super) fn digests(&self) -> MutexGuard<'_, Option<Vec<String>>> {
+    fn state(&self) -> MutexGuard<'_, State> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
+
+    pub(super) fn is_required(&self) -> bool {
+        self.state().digests.is_some()
+    }
+
+    /// Returns a key for each password, or `None` if no password is needed.
+    fn keys(&self) -> Option<Vec<Secret>> {
+        let state = self.state();
+        Some(state.digests.as_ref()?.iter().map(|it| Secret::new(it.as_bytes())).collect())
+    }
+
+    /// Records that a member of 0.6.0 is connected, until the result is dropped.
+    pub(super) fn hold_old_link(&self) -> Arc<()> {
+        let mut state = self.state();
+        let link = state.old_links.upgrade().unwrap_or_default();
+        state.old_links = Arc::downgrade(&link);
+        link
+    }
 }
 
-/// Returns true if `hello` contains the ID of this node's or another member's data directory.
-pub(super) fn is_from_member(admission: &dyn PeerAdmissionPolicy, hello: &Hello) -> bool {
-    let names_us = hello.to_instance != 0 && hello.to_instance == admission.info().instance;
-    names_us || admission.is_member(&hello.info)
+/// What two nodes prove to each other in one handshake.
+pub(super) enum Credential {
+    /// The cluster secret, which may be empty.
+    Secret,
+    /// The hash of a password, or the ID of a data directory.
+    Key(Secret),
 }
 
-/// Returns true if the node that has answered `hello` with `info` is no new acquaintance: `hello`
-/// was sent to a member's address, or the node is in the sender's cluster.
-pub(super) fn is_answered_by_member(hello: &Hello, info: &NodeInfo) -> bool {
-    hello.to.0 != 0 || (info.cluster.0 != 0 && info.cluster == hello.info.cluster)
+impl Credential {
+    /// Returns the credentials with which a node tries to send `hello`, in order.
+    pub(super) fn for_dialler(secret: &Secret, hello: &Hello) -> Vec<Self> {
+        let Some((passwords, keys)) = secret.passwords().and_then(|it| Some((it, it.keys()?)))
+        else {
+            return vec![Self::Secret];
+        };
+        let own = if hello.info.node.0 == 0 { 0 } else { hello.info.instance };
+        // A new member does not know the other members yet, but it knows its own ID.
+        let id = id_keys([hello.to_instance, own]).take(1);
+        // A node that accepts a secret has peers that already use the secret instead of any key.
+        let needs_secret = passwords.state().old_links.strong_count() > 0
+            || secret.accepted().any(|other| !other.is_empty());
+        let keys = keys.into_iter().take(1).chain(id).map(Self::Key);
+        keys.chain(needs_secret.then_some(Self::Secret)).collect()
+    }
+
+    /// Returns the credential that the sender of `hello` must prove, or `None` for a stranger.
+    pub(super) fn for_acceptor(
+        secret: &Secret,
+        admission: &dyn PeerAdmissionPolicy,
+        (hello, nonce): (&Hello, &Nonce),
+    ) -> Option<Self> {
+        let Some(passwords) = secret.passwords() else { return Some(Self::Secret) };
+        let ids = [admission.info().instance, admission.instance_of(hello.info.node)];
+        let keys = passwords.keys();
+        let names_id = std::iter::zip(ids, [hello.to_instance, hello.info.instance])
+            .any(|(known, named)| known != 0 && known == named);
+        let unproven = (keys.is_none() || names_id).then_some(Self::Secret);
+        let mut keys = keys.into_iter().flatten().chain(id_keys(ids));
+        keys.find(|key| nonce.announces(key)).map(Self::Key).or(unproven)
+    }
+
+    /// Returns the key of the proofs.
+    pub(super) fn key<'a>(&'a self, secret: &'a Secret) -> &'a Secret {
+        match self {
+            Self::Secret => secret,
+            Self::Key(key) => key,
+        }
+    }
+
+    /// Masks the IDs of data directories in the message that contains `nonce`, or unmasks them.
+    pub(super) fn mask<const N: usize>(&self, nonce: &Nonce, ids: [&mut u64; N]) {
+        let Self::Key(key) = self else { return };
+        for (id, pad) in ids.into_iter().zip(nonce.pad(key).as_chunks().0) {
+            *id ^= u64::from_le_bytes(*pad);
+        }
+    }
+}
+
+/// Returns a key for each known ID of a data directory. An unknown ID is 0.
+fn id_keys(ids: [u64; 2]) -> impl Iterator<Item = Secret> {
+    ids.into_iter().filter(|id| *id != 0).map(|id| Secret::new(id.to_string().as_bytes()))
+}
+
+/// Returns true if a node with a password may use a connection that the node `info` has accepted.
+/// A stranger can relay the handshake to another member than the one that `hello` names.
+pub(super) fn is_expected(hello: &Hello, info: &NodeInfo, credential: &Credential) -> bool {
+    let is_in_cluster = info.cluster.0 != 0 && info.cluster == hello.info.cluster;
+    if hello.to.0 == 0 {
+        return is_in_cluster || matches!(credential, Credential::Key(_));
+    }
+    (is_in_cluster && info.node == hello.to) || info.instance == hello.to_instance
 }

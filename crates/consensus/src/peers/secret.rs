@@ -49,13 +49,9 @@ impl Secret {
         Self { passwords, ..self }
     }
 
-    /// Returns a key for each password that admits a new node, or `None` if no password is needed.
-    pub(super) fn password_keys(&self) -> Option<Vec<Self>> {
-        if !self.is_empty() {
-            return None;
-        }
-        let digests = self.passwords.digests();
-        Some(digests.as_ref()?.iter().map(|digest| Self::new(digest.as_bytes())).collect())
+    /// Returns the passwords that take the place of this secret, if it is empty.
+    pub(super) fn passwords(&self) -> Option<&Passwords> {
+        self.is_empty().then_some(&self.passwords)
     }
 
     /// Returns every secret that a peer may use, starting with the primary secret.

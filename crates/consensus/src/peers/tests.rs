@@ -73,8 +73,8 @@ impl PeerAdmissionPolicy for AdmitAllPeers {
             ..NodeInfo::default()
         }
     }
-    fn is_member(&self, info: &NodeInfo) -> bool {
-        info.instance == MEMBER_INSTANCE
+    fn instance_of(&self, _: NodeId) -> u64 {
+        MEMBER_INSTANCE
     }
     fn admit(&self, _: Hello) -> Pin<Box<dyn Future<Output = Result<(), String>>>> {
         Box::pin(std::future::ready(Ok(())))
@@ -123,9 +123,12 @@ fn meet_with(
         let (env, network) = (env(), Network::new());
         let (host, near) = (network.host("acceptor"), in_network(&env, network.host("acceptor")));
         env.tasks.spawn(Box::pin(async move {
-            let stream = next(&host, "acceptor:1").await.unwrap();
+            let mut listener = host.listen("acceptor:1").unwrap();
             let beat = Duration::from_secs(9);
-            accept(&near, &acceptor, &AdmitAllPeers, &Inbox::default(), beat, stream).await;
+            // A dialler with several credentials connects once for each.
+            while let Ok(stream) = poll_fn(|cx| listener.poll_accept(cx)).await {
+                accept(&near, &acceptor, &AdmitAllPeers, &Inbox::default(), beat, stream).await;
+            }
         }));
         if let Some(change) = change {
             let (host, tasks) = (network.host("between"), Arc::clone(&env.tasks));
@@ -297,18 +300,70 @@ fn without_a_secret_two_strangers_connect_only_if_they_share_a_password() {
     assert_eq!(refusal, passwords::UNKNOWN_ACCEPTOR);
 }
 
+fn hello_from(instance: u64) -> Hello {
+    Hello::to_anyone(NodeInfo { instance, ..AdmitAllPeers.info() }, ConnectionPurpose::Probe)
+}
+
+fn link_to(to: u64, to_instance: u64) -> Hello {
+    Hello { to: NodeId(to), to_instance, ..hello_from(1) }
+}
+
 #[test]
 fn members_stay_connected_while_their_passwords_differ() {
-    let info = |instance| NodeInfo { instance, ..AdmitAllPeers.info() };
-    let known = Hello::to_anyone(info(MEMBER_INSTANCE), ConnectionPurpose::Probe);
-    let stranger = Hello::to_anyone(info(1), ConnectionPurpose::Probe);
-    let link = Hello { to: NodeId(7), to_instance: 9, ..stranger.clone() };
-    let guess = Hello { to_instance: 2, ..link.clone() };
-    for (hello, is_admitted) in [(known, true), (link, true), (stranger, false), (guess, false)] {
-        for dialler in [Secret::default(), with_passwords(&["old"])] {
-            let result = meet_with(hello.clone(), dialler, with_passwords(&["new"]), None);
-            assert_eq!(result.is_ok(), is_admitted, "{hello:?}");
+    let members = [hello_from(MEMBER_INSTANCE), link_to(7, 9)].map(|hello| (hello, true));
+    let strangers = [hello_from(1), link_to(7, 2)].map(|hello| (hello, false));
+    for (hello, is_admitted) in members.into_iter().chain(strangers) {
+        for (dialler, acceptor) in [
+            (Secret::default(), with_passwords(&["new"])),
+            (with_passwords(&["old"]), with_passwords(&["new"])),
+            (with_passwords(&["old"]), Secret::default()),
+        ] {
+            let instance = meet_with(hello.clone(), dialler, acceptor, None)
+                .map(|dialled| dialled.welcome.info.instance);
+            assert_eq!(instance.ok(), is_admitted.then_some(9), "{hello:?}");
         }
     }
-    assert!(meet(with_passwords(&["new"]), Secret::default(), None).is_ok());
+}
+
+#[test]
+fn a_handshake_with_a_password_shows_no_id_of_a_data_directory() {
+    fn check(said: &mut [Vec<u8>; 2]) {
+        let (hello, _) = Hello::decode(said[0].clone().into()).unwrap();
+        assert!(hello.info.instance != 1 && hello.to_instance != 9, "{hello:?}");
+        if let Ok((welcome, _)) = HandshakeAcceptance::decode(said[1].clone().into()) {
+            assert_ne!(welcome.info.instance, 9);
+        }
+    }
+    let secret = || with_passwords(&["a"]);
+    assert!(meet_with(link_to(7, 9), secret(), secret(), Some(check)).is_ok());
+}
+
+#[test]
+fn a_node_with_a_password_sends_nothing_to_another_member_than_the_one_it_has_called() {
+    let secret = || with_passwords(&["a"]);
+    let refusal = meet_with(link_to(6, 5), secret(), secret(), None).unwrap_err();
+    assert_eq!(refusal.to_string(), passwords::UNKNOWN_ACCEPTOR);
+}
+
+#[test]
+fn a_node_with_a_password_calls_without_a_key_only_while_an_old_member_is_connected() {
+    let secret = with_passwords(&["a"]);
+    let is_keyless = || {
+        let credentials = passwords::Credential::for_dialler(&secret, &link_to(7, 9));
+        credentials.iter().any(|it| matches!(it, passwords::Credential::Secret))
+    };
+    assert!(!is_keyless());
+    let mut links = Vec::from([(); 2].map(|()| secret.passwords().unwrap().hold_old_link()));
+    while !links.is_empty() {
+        assert!(is_keyless());
+        links.pop();
+    }
+    assert!(!is_keyless());
+}
+
+#[test]
+fn members_with_a_password_can_adopt_a_secret_one_by_one() {
+    let accepting = || with_passwords(&["a"]).also_accepting(WORDS);
+    assert!(meet_with(link_to(7, 9), accepting(), plain(), None).is_ok());
+    assert!(meet_with(link_to(7, 9), accepting(), with_passwords(&["a"]), None).is_ok());
 }

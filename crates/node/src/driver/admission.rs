@@ -47,10 +47,10 @@ impl PeerAdmissionPolicy for PeerAdmission {
         driver.borrow().health.gossip.machines.settings.memory_capacity_bytes()
     }
 
-    fn is_member(&self, info: &NodeInfo) -> bool {
-        let Some(driver) = self.0.upgrade() else { return false };
+    fn instance_of(&self, node: NodeId) -> u64 {
+        let Some(driver) = self.0.upgrade() else { return 0 };
         let replica = &driver.borrow().replica;
-        replica.members().get(info.node).is_some_and(|member| member.instance == info.instance)
+        replica.members().get(node).map_or(0, |member| member.instance)
     }
 
     fn admit(&self, hello: Hello) -> Pin<Box<dyn Future<Output = Result<(), String>>>> {
