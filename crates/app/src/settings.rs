@@ -151,6 +151,13 @@ impl Settings {
 /// Applies the settings that determine how this node bootstraps or joins a cluster.
 fn joining(layers: &Layers, server: &mut ServerConfig) -> Result<(), Failure> {
     server.node.entrance = entrance(layers)?;
+    server.node.bootstrap_needs_permit = layers.is_on("bootstrap-needs-permit")?;
+    if server.node.bootstrap_needs_permit
+        && !matches!(server.node.entrance, JoinMode::Expect(_))
+        && let Some(given) = layers.get("bootstrap-needs-permit")
+    {
+        return Err(given.refused("this setting requires a --bootstrap-expect of 2 or more"));
+    }
     server.node.seeds = addrs(layers, "peers")?;
     server.node.sharding = match layers.parse("shards", shards)? {
         Some(shards @ 1..) => NodeShardingRole::Root { shards },
@@ -245,19 +252,11 @@ fn entrance(layers: &Layers) -> Result<JoinMode, Failure> {
             ));
         }
         let nodes = expect.parse(|text| number(text, INITIAL_MEMBERS))?;
-        let until_ms = layers.parse("bootstrap-until", quorate_backup::archive::parse_time)?;
-        if until_ms.is_some_and(|until_ms| until_ms < quorate_env::real::env().clock.wall_ms()) {
-            let peers = |text: &str| items(text).map(other_node).collect();
-            return Ok(layers.parse("peers", peers)?.map_or(JoinMode::Wait, JoinMode::Join));
-        }
         return Ok(match usize::try_from(nodes).unwrap_or(usize::MAX) {
             // There are no other nodes to wait for.
             1 => JoinMode::Bootstrap,
             nodes => JoinMode::Expect(nodes),
         });
-    }
-    if let Some(until) = layers.get("bootstrap-until") {
-        return Err(until.refused("this setting limits --bootstrap-expect, which is not set"));
     }
     let Some(join) = join else {
         return Ok(if bootstraps { JoinMode::Bootstrap } else { JoinMode::Wait });
@@ -667,11 +666,6 @@ mod tests {
         let three = [("bootstrap-expect", "3"), ("peers", "a:1,a:1,b:2")];
         assert_eq!(entrance(&three, &[]), Ok(JoinMode::Expect(3)));
         assert_eq!(entrance(&[("bootstrap-expect", "1")], &[]), Ok(JoinMode::Bootstrap));
-        let until = |time| {
-            entrance(&[("bootstrap-expect", "3"), ("peers", "a:1"), ("bootstrap-until", time)], &[])
-        };
-        assert_eq!(until("2999-01-01T00:00:00Z"), Ok(JoinMode::Expect(3)));
-        assert_eq!(until("2001-01-01T00:00:00Z"), Ok(JoinMode::Join(vec!["a:1".to_owned()])));
         let alone = entrance(&[("bootstrap-expect", "3")], &[]).unwrap_err();
         assert!(alone.to_string().contains("needs --peers"));
         let twice = entrance(&[("bootstrap-expect", "3"), ("join", "a:1")], &[]);

@@ -12,7 +12,6 @@ imagePullSecrets: []
 fullnameOverride: ""
 
 # The number of pods: 3 or 5, or up to 32 in a sharded cluster.
-# For more than 5 pods, install with 3 or 5 and then scale up.
 # Before you scale down, run `quorate member remove` for each pod that will be deleted (the highest-numbered pods).
 replicas: 3
 
@@ -21,9 +20,8 @@ updateStrategy: RollingUpdate
 
 # Whether the first installation creates a cluster. Afterwards, pods with empty volumes only join that cluster.
 bootstrap: true
-# The first three pods may create a cluster if they start before this time, such as "2027-01-31T14:00:00Z".
-# Default: an hour after the first `helm install`. With `helm template` or Argo CD, a new cluster requires this value.
-bootstrapUntil: ""
+# Only for `helm template` or Argo CD, which cannot recognize the first installation: set this to create a cluster, and remove it once the pods are ready.
+newCluster: false
 
 # Maps pod names to member names. By default, a member is named after its pod.
 # Member names cannot be reused, so a pod needs a new member name to rejoin after `quorate member remove`.

@@ -12,12 +12,12 @@ import subprocess
 import sys
 import time
 from collections.abc import Callable
-from datetime import datetime
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any, TypeVar
 
 from application import Application
-from control_plane import CLAIMS, CONFIG_MAPS, NAMESPACE, PODS, SECRETS, ControlPlane, Refused, certify, poll
+from control_plane import CLAIMS, JOBS, NAMESPACE, PODS, SECRETS, ControlPlane, Refused, certify, poll
 from kubelet import DOMAIN, Kubelet
 
 T = TypeVar("T")
@@ -34,8 +34,7 @@ BAD_VALUES = {
     "image=": "image is required",
     "replicas=1": "replicas",
     "existingSecret=": "every run would replace the credentials",
-    "replicas=6,bootstrapUntil=2999-01-01T00:00:00Z": "a new cluster has at most 5 replicas",
-    "bootstrapUntil=tomorrow": "bootstrapUntil",
+    "newCluster=tomorrow": "newCluster",
     "replicas=33": "replicas",
     "replicaCount=5": "replicaCount",
     "settings.bootstrap=true": "bootstrap",
@@ -145,6 +144,20 @@ class Release:
         for pod in self.kubelet.pods.values():
             self.until(f"{pod.name} passes its liveness probe", lambda: pod.probe("livenessProbe") == 200)
 
+    def expect_no_cluster(self) -> None:
+        """For empty pods. The first three have long found each other when the check ends."""
+        def is_waiting(name: str, reason: str) -> bool:
+            pod = self.kubelet.pods.get(name)
+            return pod is not None and pod.is_started and reason in pod.log.read_text()
+
+        reasons = {POD[0]: "no permit", POD[1]: "2 of 3 nodes found", POD[2]: "2 of 3 nodes found"}
+        self.until("the empty pods wait", lambda: all(is_waiting(*it) for it in reasons.items()))
+        self.until("all Jobs have ended", lambda: all(job["status"].get("succeeded") for job in self.api.items(JOBS)))
+        end = time.monotonic() + 3
+        self.until("three seconds have passed", lambda: time.monotonic() > end)
+        assert self.kubelet.pods[POD[0]].execute("test", "-e", "/data/bootstrap-permit").returncode == 1
+        assert not any(pod.is_ready for pod in self.kubelet.pods.values())
+
     def expect_sentinels(self) -> None:
         def master(sentinel: str) -> bool:
             address = self.application.redis(sentinel, "SENTINEL", "get-master-addr-by-name", "quorate")
@@ -186,8 +199,10 @@ def lint(api: ControlPlane) -> None:
     assert all(text in rendered for text in GOOD_VALUES.values()), rendered
     # Rendering offline gives the same result every time, and permits a new cluster only on request.
     rendered = api.helm("template", "kv", CHART, image)
-    assert rendered == api.helm("template", "kv", CHART, image) and "bootstrap-expect" not in rendered, rendered
-    assert 'bootstrap-until = "2999-01-01T00:00:00Z"' in api.helm("template", "kv", CHART, image, "--set=bootstrapUntil=2999-01-01T00:00:00Z")
+    assert rendered == api.helm("template", "kv", CHART, image) and "bootstrap-" not in rendered, rendered
+    rendered = api.helm("template", "kv", CHART, image, "--set=newCluster=true")
+    assert rendered == api.helm("template", "kv", CHART, image, "--set=newCluster=true"), rendered
+    assert "kind: Job" in rendered and "bootstrap-needs-permit" in rendered and "helm.sh/hook" not in rendered, rendered
     assert "--front-threads=0" in api.helm("template", "kv", CHART, image, "--set=settings.front-threads=0")
     # Without this variable, manifests that are rendered offline would enable always-primary in an existing cluster.
     assert "QUORATE_INITIAL_ALWAYS_PRIMARY" in api.helm("template", "kv", CHART, image)
@@ -213,9 +228,39 @@ def dependency(release: Release) -> None:
     api.helm("uninstall", "app")
 
 
+def created_once(release: Release) -> None:
+    """`helm install --wait` creates a cluster. If all volumes are lost at once, no upgrade or rollback creates another one"""
+    api, kubelet = release.api, release.kubelet
+    with ThreadPoolExecutor() as threads:
+        installation = threads.submit(release.upgrade, "--wait", "--wait-for-jobs")
+        release.until("Helm has ended", installation.done)
+        installation.result()
+    kubelet.lose_volumes(*POD[:3])
+    release.expect_no_cluster()
+    release.upgrade("--set=newCluster=true")
+    release.until("the Job is gone", lambda: not api.items(JOBS))
+    release.expect_no_cluster()
+    api.helm("rollback", "kv", "1")
+    assert api.items(JOBS)
+    release.expect_no_cluster()
+    release.uninstall()
+    [command] = re.findall(r"exec \S+ -- (touch .*)", release.upgrade())
+    release.expect_no_cluster()
+    release.run(POD[0], *command.split())
+    release.until("the command of the notes has created a cluster", lambda: release.is_rolled_out(3))
+    release.uninstall()
+    release.delete_claims(POD[:3])
+
+
 def bootstrap(release: Release) -> None:
-    """three pods bootstrap one cluster, which answers under all its names"""
+    """after an installation with a wrong image, three pods bootstrap one cluster, which answers under all its names"""
+    # The kubelet does not run, so all pods stay pending.
+    release.upgrade("--set=image=localhost/wrong")
+    poll("there are three pods and that of the Job", lambda: len(release.api.items(PODS)) == 4)
     notes = release.upgrade()
+    [job] = release.api.items(JOBS)
+    assert job["spec"]["template"]["spec"]["containers"][0]["image"] == release.values["image"], job
+    release.api.call("DELETE", f"{PODS}?labelSelector=app.kubernetes.io/name=quorate")
     release.upgrade("--set=fullnameOverride=other", refusal=f"Set fullnameOverride={NAME}")
     password = base64.b64decode(release.api.call("GET", f"{SECRETS}/{NAME}")["data"]["password"]).decode()
     release.application = Application(release.kubelet, SERVICE, password, ssl.create_default_context(cafile=release.api.work / "tls-ca.crt"))
@@ -226,19 +271,19 @@ def bootstrap(release: Release) -> None:
         release.get(SERVICE, "/v1/node", called)
     release.get(f"{POD[1]}.{HEADLESS}", "/v1/node", f"{POD[1]}.{NAME}-headless")
     release.run(POD[0], "quorate", "status")
-    until = release.api.call("GET", f"{CONFIG_MAPS}/{NAME}")["metadata"]["annotations"]["bootstrap-until"]
-    assert 0 < datetime.fromisoformat(until).timestamp() - time.time() < 3600, until
 
 
 def earlier_cluster(release: Release) -> None:
-    """a cluster that was installed without always-primary does not get that mode"""
+    """a cluster that was installed without always-primary does not get that mode, or settings that its image rejects"""
     labels = {"app": "earlier"}
     pod = {"metadata": {"labels": labels}, "spec": {"containers": [{"name": "quorate", "image": "localhost/quorate"}]}}
     stateful_sets = STATEFUL_SET.removesuffix(f"/{NAME}")
 
     def is_enabled() -> bool:
         values = "--set=image=localhost/quorate,existingSecret=earlier,fullnameOverride=earlier"
-        return "QUORATE_ALWAYS_PRIMARY" in release.api.helm("install", "earlier", CHART, values, "--dry-run=server", "--take-ownership")
+        rendered = release.api.helm("install", "earlier", CHART, values, "--dry-run=server", "--take-ownership")
+        [is_new] = {text in rendered for text in ("QUORATE_ALWAYS_PRIMARY", "bootstrap-needs-permit", "kind: Job")}
+        return is_new
 
     assert is_enabled()
     spec = {"replicas": 0, "selector": {"matchLabels": labels}, "template": pod}
@@ -381,7 +426,6 @@ def three_empty_pods(release: Release) -> None:
     release.upgrade(replicas=5)
     release.until("three empty pods have their names", lambda: {f"{POD[n]}.{HEADLESS}" for n in (0, 3, 4)} <= set(kubelet.names))
     release.until("they run", lambda: all(pod.is_started for pod in kubelet.pods.values()))
-    assert "bootstrap-expect" not in json.dumps(release.api.call("GET", f"{CONFIG_MAPS}/{NAME}")["data"])
     release.expect_no_service()
     kubelet.held = set()
     release.expect_whole(5)
@@ -440,23 +484,6 @@ def restore(release: Release) -> None:
     release.expect_whole(5)
 
 
-def all_volumes_lost(release: Release) -> None:
-    """all volumes are lost after the time for bootstrapping: the pods create no empty cluster"""
-    kubelet, path = release.kubelet, f"{CONFIG_MAPS}/{NAME}"
-    # The hour passes, without any upgrade since the installation.
-    data = release.api.call("GET", path)["data"]
-    assert "bootstrap-expect" in data[f"{POD[0]}.toml"]
-    release.api.call("PATCH", path, {"data": {name: re.sub(r'until = "\d{4}', 'until = "2001', text) for name, text in data.items()}})
-    kubelet.lose_volumes(*POD)
-
-    def asks_to_join(name: str) -> bool:
-        pod = kubelet.pods.get(name)
-        return pod is not None and pod.is_started and "in no cluster" in pod.log.read_text()
-
-    release.until("the empty pods ask to join", lambda: all(asks_to_join(name) for name in POD))
-    release.expect_no_service()
-
-
 def lost_secret(release: Release) -> None:
     """a Secret that has gone is not made anew under running pods"""
     release.api.call("DELETE", f"{SECRETS}/{NAME}")
@@ -477,11 +504,11 @@ def five_at_once(release: Release) -> None:
 
 # Each scene begins where the one before it has ended.
 SCENES = [
-    earlier_cluster, dependency, bootstrap, restart, lost_volume, upgrade_while_a_pod_is_down,
+    earlier_cluster, dependency, created_once, bootstrap, restart, lost_volume, upgrade_while_a_pod_is_down,
     rolling_upgrade, three_empty_pods, upgrade_while_one_of_five_is_down,
 ]
 if os.environ.get("QUORATE_TEST_ALL"):
-    SCENES += [scaling_down, eviction, scaling_up, reinstallation, lost_majority, restore, lost_secret, five_at_once, all_volumes_lost]
+    SCENES += [scaling_down, eviction, scaling_up, reinstallation, lost_majority, restore, lost_secret, five_at_once]
 
 
 def main(work: Path, binary: Path, helm: str, apiserver: str, controllers: str) -> None:

@@ -18,6 +18,7 @@ PODS = f"/api/v1/namespaces/{NAMESPACE}/pods"
 CLAIMS = f"/api/v1/namespaces/{NAMESPACE}/persistentvolumeclaims"
 SECRETS = f"/api/v1/namespaces/{NAMESPACE}/secrets"
 CONFIG_MAPS = f"/api/v1/namespaces/{NAMESPACE}/configmaps"
+JOBS = f"/apis/batch/v1/namespaces/{NAMESPACE}/jobs"
 ENDPOINT_SLICES = f"/apis/discovery.k8s.io/v1/namespaces/{NAMESPACE}/endpointslices"
 # Only a test that fails waits this long.
 DEADLINE_SECONDS = 120
@@ -85,7 +86,7 @@ class ControlPlane:
         poll("the API server is ready", lambda: self.has("/readyz"))
         self.spawn("kube-controller-manager", [
             controllers, f"--kubeconfig={self.kubeconfig}", "--leader-elect=false", "--secure-port=0", "--kube-api-qps=200",
-            "--controllers=statefulset,endpointslice,serviceaccount,disruption,pvc-protection,garbagecollector",
+            "--controllers=statefulset,job,endpointslice,serviceaccount,disruption,pvc-protection,garbagecollector",
         ])
         # The API server then refuses pods that may run as root, gain privileges or keep capabilities.
         labels = {"pod-security.kubernetes.io/enforce": "restricted"}

@@ -1,7 +1,7 @@
 """Takes the place of scheduler, kubelet and DNS: runs the API server's pods as processes, and reports on them.
 
 Each pod has its own IP address, a read-only root with the pod's volumes, and the user of its security context.
-Probes run more often than their periods say, and one failed liveness probe fails the test. Hooks, limits and affinities are ignored.
+Probes run more often than their periods say, and one failed liveness probe fails the test. Hooks, limits and anti-affinities are ignored.
 """
 
 import base64
@@ -84,11 +84,15 @@ def expand(text: str, variables: dict[str, str]) -> str:
     return re.sub(r"\$\((\w+)\)", lambda match: variables.get(match[1], match[0]), text)
 
 
-def environment_of(pod: Any) -> dict[str, str]:
+def environment_of(api: ControlPlane, pod: Any) -> dict[str, str]:
     # With RESOLV_MULTI a name in the hosts file can have several addresses, as in DNS.
     variables = {"PATH": "/image:/usr/bin:/usr/sbin:/bin:/sbin", "RESOLV_MULTI": "on"}
     for variable in pod["spec"]["containers"][0]["env"]:
-        if "valueFrom" in variable:
+        if source := variable.get("valueFrom", {}).get("configMapKeyRef"):
+            path = f"{CONFIG_MAPS}/{source['name']}"
+            if api.has(path) or not source.get("optional"):
+                variables[variable["name"]] = api.call("GET", path)["data"][source["key"]]
+        elif "valueFrom" in variable:
             part, field = variable["valueFrom"]["fieldRef"]["fieldPath"].split(".")
             variables[variable["name"]] = pod[part][field]
         else:
@@ -144,8 +148,18 @@ class Kubelet:
                 self.delete_at_once(name, wanted["metadata"]["uid"])
         elif pod:
             self.watch(pod)
-        elif name not in self.held:
-            self.start(wanted)
+        elif wanted["spec"]["restartPolicy"] == "Never":
+            self.run_job(wanted)
+        elif name not in self.held and (pod := self.start(wanted)):
+            self.pods[name] = pod
+
+    def run_job(self, wanted: Any) -> None:
+        """Runs the pod of a Job to its end, once the pod that its affinity names is there."""
+        [term] = wanted["spec"]["affinity"]["podAffinity"]["requiredDuringSchedulingIgnoredDuringExecution"]
+        neighbour = term["labelSelector"]["matchLabels"]["statefulset.kubernetes.io/pod-name"]
+        if wanted["status"]["phase"] == "Pending" and neighbour in self.pods and (pod := self.start(wanted)):
+            assert pod.process.wait(DEADLINE_SECONDS) == 0, pod.log.read_text()
+            self.api.call("PATCH", f"{PODS}/{pod.name}/status", {"status": {"phase": "Succeeded"}})
 
     def delete_at_once(self, name: str, uid: str) -> None:
         self.api.call("DELETE", f"{PODS}/{name}", {"gracePeriodSeconds": 0, "preconditions": {"uid": uid}})
@@ -181,12 +195,12 @@ class Kubelet:
             (self.work / "dns/next").write_text("".join(f"{ip} {name}\n" for name, ips in names.items() for ip in ips))
             (self.work / "dns/next").rename(self.work / "dns/hosts")
 
-    def start(self, wanted: Any) -> None:
+    def start(self, wanted: Any) -> Pod | None:
         name, uid, spec = wanted["metadata"]["name"], wanted["metadata"]["uid"], wanted["spec"]
         [container], security = spec["containers"], spec["securityContext"]
         volumes = {volume["name"]: self.provide(volume, security["fsGroup"], uid) for volume in spec["volumes"]}
         if None in volumes.values():
-            return
+            return None
         self.api.call("POST", f"{PODS}/{name}/binding", {"metadata": {"name": name}, "target": {"name": MACHINE}})
         self.started += 1
         ip, link, root = f"10.244.0.{self.started + 1}", f"pod{self.started}", self.work / f"root-{uid}"
@@ -209,14 +223,14 @@ class Kubelet:
         entry = ["chroot", str(root), "setpriv", "--no-new-privs"]
         if HAS_USERS:
             entry += [f"--reuid={security['runAsUser']}", f"--regid={security['runAsGroup']}", f"--groups={security['fsGroup']}"]
-        environment = environment_of(wanted)
-        command = [expand(word, environment) for word in container["command"] + container["args"]]
+        environment = environment_of(self.api, wanted)
+        command = [expand(word, environment) for word in container["command"] + container.get("args", [])]
         log = self.work / f"pod-{self.started:02}-{name}.log"
         with open(log, "wb") as output:
             process = subprocess.Popen(
                 ["unshare", "--net", "--mount", "sh", "-ec", "\n".join(steps), "sh", *entry, *command], env=environment, stdout=output, stderr=output
             )
-        self.pods[name] = Pod(name, uid, ip, container, environment, entry, process, log)
+        return Pod(name, uid, ip, container, environment, entry, process, log)
 
     def provide(self, volume: Any, group: int, pod_uid: str) -> Path | None:
         if "persistentVolumeClaim" in volume:
@@ -264,7 +278,8 @@ class Kubelet:
             self.delete_at_once(pod.name, pod.uid)
 
     def lose_volumes(self, *names: str) -> None:
-        """As the manual says: first the claim is deleted, then its pod."""
+        """As the manual says: first the claim is deleted, then its pod, and the Job's pod, which also holds a claim."""
+        self.api.call("DELETE", f"{PODS}?labelSelector=app.kubernetes.io/name=quorate-init")
         claims = [self.api.call("DELETE", f"{CLAIMS}/data-{name}") for name in names]
         self.kill(*names)
         for claim in claims:

@@ -73,12 +73,12 @@ const NODE: Family = Family {
              a cluster alone, the node does not report ready until a second node has joined. \
              Requires --peers.",
         ),
-        Flag::value(
-            "bootstrap-until",
-            "TIMESTAMP",
-            "A node that starts after this time, such as 2026-12-30T14:00:00Z, ignores \
-             --bootstrap-expect and only joins --peers. Nodes that have all lost their disks then \
-             wait for a restore instead of creating an empty cluster.",
+        Flag::switch(
+            "bootstrap-needs-permit",
+            "With --bootstrap-expect, create a cluster only once the data directory contains a \
+             file named bootstrap-permit. The node can join a cluster without that file. Because \
+             the file is lost with the disk, nodes that have all lost their disks wait for a \
+             restore instead of creating an empty cluster.",
         ),
         Flag::list(
             "peers",

@@ -66,6 +66,9 @@ pub struct Config {
     pub client_addr: String,
     /// How this node joins or bootstraps a cluster.
     pub entrance: JoinMode,
+    /// With [`JoinMode::Expect`], whether the node takes part in bootstrapping only once its data
+    /// directory contains a file named `bootstrap-permit`. Joining does not require the file.
+    pub bootstrap_needs_permit: bool,
     /// Additional addresses at which this node discovers members, or nodes to bootstrap with. A
     /// host name may resolve to several nodes.
     pub seeds: Vec<String>,
@@ -295,6 +298,7 @@ impl Config {
             peer_addr: String::new(),
             client_addr: String::new(),
             entrance: JoinMode::Wait,
+            bootstrap_needs_permit: false,
             seeds: Vec::new(),
             learner: false,
             zone: String::new(),

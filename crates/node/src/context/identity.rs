@@ -40,6 +40,8 @@ const HEADER_BYTES: usize = 13;
 pub const FILE: &str = "identity";
 /// The lock on this file protects the whole directory.
 pub const LOCK: &str = "lock";
+/// The file with which an operator permits the directory to bootstrap a cluster.
+pub(crate) const PERMIT: &str = "bootstrap-permit";
 
 /// The identity of a node. It lasts as long as its data directory.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -348,7 +350,8 @@ pub fn open(
     })?;
     let files = disk.list(dir).map_err(failed)?;
     let has_identity = files.iter().any(|file| file == FILE);
-    let ours = |file: &String| file == LOCK || file == "lost+found/" || file.ends_with(".tmp");
+    let ours =
+        |file: &String| [LOCK, PERMIT, "lost+found/"].contains(&&**file) || file.ends_with(".tmp");
     // Check for a log first: the advice to use an empty directory could make an operator delete a
     // node's data.
     let has_log = disk.exists(&dir.join("log").join("manifest")).map_err(failed)?;

@@ -21,6 +21,8 @@ pub(crate) struct LocalNode {
     /// Notifies subscribers when the node joins a cluster or its cluster becomes sharded.
     pub(crate) identity_changed: watch::Sender<()>,
     pub(crate) join_status: JoinStatus,
+    /// True until the node has found the permit that it needs to bootstrap a cluster.
+    pub(crate) lacks_permit: bool,
     pub(crate) started_at: Mono,
     pub(crate) backup_age: quorate_api::backup::Age,
     /// The state copied from the root group's member on this node. Only used by shard members.
@@ -68,7 +70,8 @@ impl LocalNode {
             in_doubt: replica.group().is_some_and(Group::is_in_doubt),
             learner: self.config.learner,
             replaces: NodeId(0),
-            expect: self.expected(),
+            // Otherwise, the other nodes would pledge to a plan that may never start.
+            expect: if self.lacks_permit { 0 } else { self.expected() },
             pledge: self.identity.pledge,
             formats: self.config.formats,
             sharding: match self.identity.shards {

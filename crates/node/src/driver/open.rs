@@ -515,6 +515,7 @@ fn assemble(
     let local = LocalNode {
         identity_changed: tokio::sync::watch::Sender::new(()),
         env: env.clone(),
+        lacks_permit: config.bootstrap_needs_permit,
         config,
         identity,
         join_status: JoinStatus::default(),

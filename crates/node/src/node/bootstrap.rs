@@ -23,6 +23,10 @@
 //! holds data yet, so an operator can empty their directories and restart them. See
 //! `docs/design/membership.md`.
 //!
+//! **Permit.** If all N directories are lost, nothing shows that a cluster existed. A node with
+//! `bootstrap_needs_permit` therefore pledges only a directory in which an operator has created the
+//! permit file. One such node is enough, because a plan requires all N pledges.
+//!
 //! The initial state is byte-identical on all initial members. It omits addresses, which may still
 //! change. The first leader adds the addresses as ordinary address updates.
 
@@ -36,6 +40,7 @@ use quorate_replica::{FatalError, Replica};
 use crate::cluster::membership::addresses::AddressBook;
 use crate::cluster::registration::Registration;
 use crate::cluster::start::{FirstState, bootstrap_cluster};
+use crate::context::identity::PERMIT;
 use crate::context::local::LocalNode;
 use crate::node::Node;
 use crate::node::joining::request_join;
@@ -261,7 +266,11 @@ pub(crate) async fn bootstrap_together(node: Node, nodes: usize) {
             if driver.replica.group().is_some() || driver.replica.stopped().is_some() {
                 return;
             }
-            decide(&driver.local.info(&driver.replica), &others, nodes)
+            let permit = find_permit(&mut driver.local);
+            match (decide(&driver.local.info(&driver.replica), &others, nodes), permit) {
+                (step @ Step::Join(_), _) | (step, Ok(())) => step,
+                (_, Err(text)) => Step::Wait(text),
+            }
         };
         match step {
             Step::Wait(text) => {
@@ -295,6 +304,26 @@ pub(crate) async fn bootstrap_together(node: Node, nodes: usize) {
             }
         }
         env.clock.sleep(PROBE_INTERVAL).await;
+    }
+}
+
+/// Succeeds if this node needs no permit or has one. The error tells the operator how to proceed.
+fn find_permit(local: &mut LocalNode) -> Result<(), String> {
+    if !local.lacks_permit {
+        return Ok(());
+    }
+    let path = local.config.data_dir.join(PERMIT);
+    match local.env.disk.exists(&path) {
+        Ok(true) => {
+            local.lacks_permit = false;
+            Ok(())
+        }
+        Ok(false) => Err(format!(
+            "this node has no permit to bootstrap a cluster. If a cluster has existed, start its \
+             members or restore a backup. To create a new, empty cluster, create the file {}",
+            path.display()
+        )),
+        Err(error) => Err(format!("cannot check whether {} exists: {error}", path.display())),
     }
 }
 

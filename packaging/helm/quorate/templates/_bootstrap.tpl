@@ -6,30 +6,45 @@ A list is never empty otherwise, and Helm itself needs the permission to list Se
 {{- if lookup "v1" "Secret" .Release.Namespace "" }}true{{ end -}}
 {{- end -}}
 
-{{/* "true" if a volume of the first three pods exists, and may therefore have belonged to a cluster. */}}
+{{/* "true" if the volume of any pod exists. That volume may hold a cluster, such as a recovered one. */}}
 {{- define "quorate.hasVolumes" -}}
 {{- $found := false -}}
-{{- range until 3 -}}
+{{- range until 32 -}}
 {{- if lookup "v1" "PersistentVolumeClaim" $.Release.Namespace (printf "data-%s-%d" (include "quorate.name" $) .) }}{{ $found = true }}{{ end -}}
 {{- end -}}
 {{- if $found }}true{{ end -}}
 {{- end -}}
 
 {{/*
-The time until which pods with empty volumes may create a cluster. Empty if they may only join one.
-
-A pod can record nothing outside its volume, so the permission must end by itself: an hour after the first installation.
-An upgrade never extends that time, and ends it if a pod is ready.
+"true" if the first three pods get the settings for bootstrapping. These are safe to keep, because the first pod also needs a permit on its volume.
+A release that was installed without them never gets them, because older images reject `bootstrap-needs-permit`.
 */}}
-{{- define "quorate.bootstrapUntil" -}}
+{{- define "quorate.mayBootstrap" -}}
+{{- $name := include "quorate.name" . -}}
+{{- if not .Values.bootstrap -}}
+{{- else if not (include "quorate.isOnline" .) -}}
+{{- if .Values.newCluster }}true{{ end -}}
+{{- else if not (lookup "apps/v1" "StatefulSet" .Release.Namespace $name) -}}
+true
+{{- else if contains "bootstrap-needs-permit" (toJson (lookup "v1" "ConfigMap" .Release.Namespace $name)) -}}
+true
+{{- end -}}
+{{- end -}}
+
+{{/*
+"true" if this revision has the Job that writes the permit: the first installation, or an upgrade while that Job could not start yet,
+for example because of a wrong image.
+*/}}
+{{- define "quorate.grantsPermit" -}}
 {{- $name := include "quorate.name" . -}}
 {{- $running := lookup "apps/v1" "StatefulSet" .Release.Namespace $name -}}
-{{- if or (not .Values.bootstrap) (dig "status" "readyReplicas" 0 $running) -}}
-{{- else if .Values.bootstrapUntil -}}
-{{- .Values.bootstrapUntil -}}
-{{- else if $running -}}
-{{- dig "metadata" "annotations" "bootstrap-until" "" (lookup "v1" "ConfigMap" .Release.Namespace $name) -}}
-{{- else if and (include "quorate.isOnline" .) (not (include "quorate.hasVolumes" .)) -}}
-{{- dateInZone "2006-01-02T15:04:05Z" (dateModify "1h" now) "UTC" -}}
+{{- if not (include "quorate.mayBootstrap" .) -}}
+{{- else if not $running -}}
+{{- if not (include "quorate.hasVolumes" .) }}true{{ end -}}
+{{- else if not (dig "status" "readyReplicas" 0 $running) -}}
+{{- range dig "items" list (lookup "v1" "Pod" .Release.Namespace "") -}}
+{{- $isOfJob := hasPrefix (printf "%s-init-" $name) (dig "metadata" "labels" "batch.kubernetes.io/job-name" "" .) -}}
+{{- if and $isOfJob (eq .status.phase "Pending") }}true{{ end -}}
+{{- end -}}
 {{- end -}}
 {{- end -}}

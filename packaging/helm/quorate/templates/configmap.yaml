@@ -1,16 +1,11 @@
 {{- /*
 What differs between the pods: each reads the file with its name.
 
-Only the first three pods may bootstrap a cluster, whatever `replicas` is. A second cluster then needs all three of their volumes to be lost,
-which is a majority. If every pod could bootstrap, two new pods and one that has lost its volume would be enough.
-Of more than five pods, those three are no majority, so then none may bootstrap.
+Only the first three pods may bootstrap a cluster, whatever `replicas` is. They need all three, so the permit of the first pod decides (job.yaml).
 
 The files of all 32 pods are always there, so that scaling restarts no pod.
 */ -}}
-{{- $until := include "quorate.bootstrapUntil" . -}}
-{{- if and $until (gt (int .Values.replicas) 5) -}}
-{{- fail "a new cluster has at most 5 replicas, or three lost volumes could start a second cluster. Install 3, and when they are ready, upgrade with more replicas and without bootstrapUntil" -}}
-{{- end -}}
+{{- $mayBootstrap := include "quorate.mayBootstrap" . -}}
 {{- $name := include "quorate.name" . -}}
 {{- $peers := printf "%s:7400" (include "quorate.headlessHost" .) -}}
 {{- $memberNames := .Values.memberNames | default dict -}}
@@ -23,8 +18,6 @@ metadata:
   namespace: {{ .Release.Namespace | quote }}
   labels:
     {{- include "quorate.labels" . | nindent 4 }}
-  annotations:
-    bootstrap-until: {{ quote $until }}
 data:
   {{- range $ordinal := until 32 }}
   {{- $pod := printf "%s-%d" $name $ordinal }}
@@ -36,9 +29,11 @@ data:
   {{- $ids = append $ids $id }}
   {{ $pod }}.toml: |
     id = {{ quote $id }}
-    {{- if and $until (lt $ordinal 3) }}
+    {{- if and $mayBootstrap (lt $ordinal 3) }}
     bootstrap-expect = 3
-    bootstrap-until = {{ quote $until }}
+    {{- if eq $ordinal 0 }}
+    bootstrap-needs-permit = true
+    {{- end }}
     peers = [{{ quote $peers }}]
     {{- else }}
     join = [{{ quote $peers }}]

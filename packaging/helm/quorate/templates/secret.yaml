@@ -1,7 +1,7 @@
 {{- if not .Values.existingSecret -}}
 {{- $name := include "quorate.name" . -}}
 {{- if not (include "quorate.isOnline" .) -}}
-{{- fail "without access to the cluster, as with `helm template` or Argo CD, every run would replace the credentials. Create a Secret with the keys password and cluster-secret, and set existingSecret. For a new cluster, also set bootstrapUntil" -}}
+{{- fail "without access to the cluster, as with `helm template` or Argo CD, every run would replace the credentials. Create a Secret with the keys password and cluster-secret, and set existingSecret. For a new cluster, also set newCluster=true" -}}
 {{- end -}}
 {{- $old := lookup "v1" "Secret" .Release.Namespace $name -}}
 {{- if and (not $old) (lookup "apps/v1" "StatefulSet" .Release.Namespace $name) -}}

@@ -45,15 +45,7 @@
       automountServiceAccountToken: false
       # The variables for a Service called quorate-something would look like settings.
       enableServiceLinks: false
-      securityContext:
-        runAsNonRoot: true
-        runAsUser: 65532
-        runAsGroup: 65532
-        fsGroup: 65532
-        # Otherwise each start would open the node's private files to the group.
-        fsGroupChangePolicy: OnRootMismatch
-        seccompProfile:
-          type: RuntimeDefault
+      {{- include "quorate.podSecurity" . | nindent 6 }}
       affinity:
         podAntiAffinity:
           {{- if eq .Values.antiAffinity "required" }}
@@ -186,11 +178,7 @@
             preStop:
               sleep:
                 seconds: 3
-          securityContext:
-            allowPrivilegeEscalation: false
-            readOnlyRootFilesystem: true
-            capabilities:
-              drop: [ALL]
+          {{- include "quorate.containerSecurity" . | nindent 10 }}
           # The last lines of the log say why a node has stopped.
           terminationMessagePolicy: FallbackToLogsOnError
           {{- with .Values.resources }}

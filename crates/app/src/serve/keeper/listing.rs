@@ -10,11 +10,12 @@ use crate::settings::layers::{Layers, Source};
 use crate::settings::live;
 
 /// The settings that are expected to differ between members, in addition to addresses and files.
-const PER_NODE: [&str; 9] = [
+const PER_NODE: [&str; 10] = [
     "id",
     "zone",
     "bootstrap",
     "bootstrap-expect",
+    "bootstrap-needs-permit",
     "initial-always-primary",
     "learner",
     "replace-lost",
