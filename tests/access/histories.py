@@ -55,9 +55,6 @@ def draw_start(rng: random.Random, folder: Path) -> Start:
         start.directives += [f"tls-port {TLS_PORT}", f"port {rng.choice([0, PLAIN_PORT])}"]
         start.directives.append(f"tls-auth-clients {rng.choice(['yes', 'no', 'optional'])}")
     start.changes = rng.sample(CHANGES + (CHANGES_OF_APP if "app" in start.users else []), rng.randrange(3))
-    if start.is_stricter and "default >three" in start.changes:
-        # This would add a password to `requirepass` in Quorate, but to no password in Redis.
-        start.changes.remove("default >three")
     return start
 
 
@@ -142,10 +139,12 @@ def check_start(prober: Prober, start: Start, programs: tuple[Path, Path], work:
     # Later starts can be stricter, because Quorate keeps the restrictions that clients have added to `default`.
     if is_first and not start.is_stricter:
         assert not (missing := list(expected - before)), f"only Redis permits {missing[:5]} at {start}"
+    if start.is_stricter:
+        # A new password is added to `requirepass`, which Redis has ignored.
+        kept = [start.requirepass]
     for change, login in applied:
-        if change == "default nopass" and start.requirepass:
-            # Quorate then requires `requirepass`, whereas Redis admits every client, or in protected mode every local client.
-            change = f"default resetpass >{start.requirepass}"
+        if change == "default resetpass >two":
+            kept = []
         elif change == "default >three":
             change = " ".join([change, *(f">{password}" for password in kept)])
         assert prober.converse(*login, [f"ACL SETUSER {change}"]) == [True], f"only Quorate permits the change {change} at {start}"

@@ -187,6 +187,15 @@ impl Session {
                 Reply::err(format!("Error in ACL SETUSER modifier '{}': {wrong}", shown(rule)))
             })?;
         }
+        if name == DEFAULT_USER
+            && after.has_no_password()
+            && !self.implied_default().has_no_password()
+        {
+            return Err(Reply::err(
+                "The 'default' user can't have nopass while the node has a password: remove \
+                 requirepass or --password-file, and restart the node",
+            ));
+        }
         let users = self.server.users();
         let is_unknown = |role: &&Bytes| !before.holds(role) && !users.roles().has(role);
         if let Some(role) = after.roles().iter().find(is_unknown) {
