@@ -71,9 +71,9 @@ pub(crate) enum StallReason {
     /// The next command must wait until the node has caught up with the leader (a read barrier) and
     /// has checked the client's credentials again.
     Confirmation,
-    /// This node does not know the client's credentials. The command waits while the node catches
-    /// up with the leader, in case the credentials are new.
-    Login(Sleep),
+    /// The command is executed again when the future resolves. It waits while the node loads its
+    /// data, or catches up with the leader because the client's credentials may be new.
+    Retry(Sleep),
     /// WAIT or WAITAOF is waiting for the node to count the replicas that have the connection's
     /// writes.
     Replicas {
@@ -131,7 +131,7 @@ impl Session {
                 self.blocked = StallReason::No;
                 return true;
             }
-            StallReason::Login(wait) => {
+            StallReason::Retry(wait) => {
                 if wait.as_mut().poll(cx).is_pending() {
                     return false;
                 }

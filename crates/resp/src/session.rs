@@ -6,6 +6,7 @@
 mod answers;
 mod counting;
 mod dispatch;
+mod loading;
 mod noting;
 pub(crate) mod offloading;
 mod reporting;

@@ -127,6 +127,8 @@ fn a_password_file_protects_every_protocol_although_the_stored_user_has_nopass()
     assert!(node.ask("AUTH default anything").starts_with("-WRONGPASS"));
     let status = node.ask("GET /v1/kv/k HTTP/1.1\r\nHost: localhost\r\n");
     assert!(status.starts_with("HTTP/1.1 401"), "{status}");
+    let replies = converse(&node.addr, &["AUTH hunter2", "ACL SETUSER default nopass"], 2);
+    assert!(replies[1].starts_with("-ERR The 'default' user can't have nopass"), "{replies:?}");
 }
 
 #[test]
@@ -210,7 +212,7 @@ fn saves_and_shutdown_follow_their_own_acl_rules() {
 }
 
 #[test]
-fn a_login_during_the_start_lasts_or_gets_loading() {
+fn a_login_during_the_start_succeeds_and_lasts() {
     let service = Service::new();
     let mut node = service.start("--requirepass p");
     let setup = ["AUTH p", "ACL SETUSER default -flushall", "ACL SETUSER app on >a +@all"];
@@ -229,8 +231,7 @@ fn a_login_during_the_start_lasts_or_gets_loading() {
         write!(early.get_mut(), "{command}\r\n").unwrap();
         (&mut early).lines().next().unwrap().unwrap()
     };
-    let other = service.converse(&["AUTH app a"], 1).remove(0);
-    assert!(other == "+OK" || other.starts_with("-LOADING"), "{other}");
+    assert_eq!(service.converse(&["AUTH app a"], 1), ["+OK"]);
     node.process.says("Ready to accept connections");
     assert_eq!(ask_early("EXISTS k"), ":0");
     assert!(ask_early("FLUSHALL").starts_with("-NOPERM"));

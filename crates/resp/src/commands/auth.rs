@@ -30,12 +30,12 @@ impl Session {
         }
         let barrier = self.server.api().catch_up();
         let timeout = self.server.env.clock.sleep(LOGIN_WAIT_MAX);
-        self.blocked = StallReason::Login(Box::pin(catch_up_for_login(barrier, timeout)));
+        self.blocked = StallReason::Retry(Box::pin(catch_up_for_login(barrier, timeout)));
         self.access.has_waited = true;
         true
     }
 
-    fn has_unknown_credentials(&self, spec: &Spec, args: Args<'_>) -> bool {
+    pub(crate) fn has_unknown_credentials(&self, spec: &Spec, args: Args<'_>) -> bool {
         let credentials = match (spec.id, args.len()) {
             (Id::Auth, 2) if self.needs_no_password() => return true,
             (Id::Auth, 2) => Some((DEFAULT_USER, args.at(1))),

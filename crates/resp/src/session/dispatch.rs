@@ -107,7 +107,7 @@ impl Session {
         }
         self.profile.command.set(Some(spec));
         self.profile.subcommand.set(subcommand.map(|row| row.name));
-        if self.waits_for_new_users(spec, args) {
+        if self.waits_for_loading(spec, args) || self.waits_for_new_users(spec, args) {
             return DispatchResult::Later;
         }
         if !self.access.is_known() && !spec.flags.has(Flags::NO_AUTH) {
@@ -124,8 +124,7 @@ impl Session {
             return self.refuse(spec, of, Ok(reply));
         }
         let flags = subcommand.map_or(spec.flags, |row| row.flags);
-        // Pub/sub commands are also refused while the node loads its data, because a message would
-        // be lost without any error.
+        // A pub/sub command gets here during loading only if the node is shutting down.
         let needs_member = !flags.has(Flags::ANYTIME) || flags.has(Flags::PUBSUB);
         if needs_member && self.server.is_loading() {
             return self.refuse(spec, of, Err(Error::loading()));

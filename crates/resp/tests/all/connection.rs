@@ -84,6 +84,29 @@ fn a_member_that_reads_its_data_back_says_so_until_it_has_them() {
 }
 
 #[test]
+fn a_command_that_redis_serves_while_loading_waits_for_the_data() {
+    for (command, expected) in [
+        ("SUBSCRIBE news", "*3\r\n$9\r\nsubscribe\r\n"),
+        ("PUBLISH news hello", ":0\r\n"),
+        ("PUBSUB NUMPAT", ":0\r\n"),
+        ("WATCH k", "+OK\r\n"),
+        ("ACL USERS", "*1\r\n"),
+        ("AUTH nobody secret", "-WRONGPASS "),
+    ] {
+        let mut world = TestHarness::new(Options::default());
+        world.fake.is_loading.set(true);
+        let link = world.connect();
+        assert_eq!(world.send(link, format!("{command}\r\n").as_bytes()), b"", "{command}");
+        world.advance_ms(5000);
+        assert_eq!(world.receive(link), b"", "{command}");
+        world.fake.is_loading.set(false);
+        world.advance_ms(20);
+        let reply = String::from_utf8(world.receive(link)).unwrap();
+        assert!(reply.starts_with(expected), "{command}: {reply}");
+    }
+}
+
+#[test]
 fn an_unlocked_node_lets_default_do_everything_also_when_it_learns_of_its_users_late() {
     for (is_unlocked, expected) in [(true, &b"+OK\r\n"[..]), (false, b"-NOPERM ")] {
         let password = Some("file".to_owned());
