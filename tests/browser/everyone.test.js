@@ -71,7 +71,36 @@ test("one page shows all members, and marks the one that does not answer", async
   far.process?.kill("SIGSTOP");
   await sees(page.getByRole("status"), `No data from ${far.id}.`);
   await page.getByRole("link", { name: "Slow log" }).click();
-  await row(new RegExp(`${leader.id} .* EVAL`)).waitFor();
+  // The text of the page tells a missing member from a wrong view or filter.
+  await row(new RegExp(`${leader.id} .* EVAL`))
+    .waitFor()
+    .catch(async (error) => assert.fail(`${error}\n${await page.locator("main").innerText()}`));
   await sees(page.getByRole("status"), `No data from ${far.id}.`);
   await checkLooks(page, "slowlog-silent");
+});
+
+test("a member that answers slowly is named until its answer arrives", async (t) => {
+  const [slow, near] = await startCluster(t);
+  for (const node of [slow, near]) {
+    await node.run(["CONFIG", "SET", "slowlog-log-slower-than", 0]);
+    await node.run(["SET", "greeting", "hello"]);
+    await node.run(["CONFIG", "SET", "slowlog-log-slower-than", 100_000_000]);
+  }
+  const page = await open(t, `${near.url}#/console`, { failures: /status of 503/ });
+  const gate = new EventTarget();
+  const opened = once(gate, "open");
+  await page.route(`**/v1/nodes/${slow.id}/commands`, async (route) => {
+    await opened;
+    await route.continue();
+  });
+  const row = (/** @type {string} */ id) =>
+    page.getByRole("row", { name: new RegExp(`${id} .* SET greeting`) });
+  const notice = page.getByRole("status").getByText(`Waiting for ${slow.id}.`);
+
+  await page.getByRole("link", { name: "Slow log" }).click();
+  await row(near.id).waitFor();
+  await notice.waitFor();
+  gate.dispatchEvent(new Event("open"));
+  await row(slow.id).waitFor();
+  await notice.waitFor({ state: "detached" });
 });

@@ -17,7 +17,11 @@ import { Component, html } from "./view.js";
  * @property {string} id The member; empty for the node that serves the page.
  * @property {T | null} value
  * @property {Error | null} error
+ * @property {boolean} [isLate] Whether the latest request is overdue. The value is then an earlier one.
  */
+
+/** After this time without a response, the page names the member whose data it lacks. */
+const LATE_MS = 2000;
 
 /**
  * The names of all members, or of the chosen one.
@@ -76,7 +80,14 @@ export class Everyone extends Component {
   /** @param {string} id */
   async load(id) {
     const { round } = this.state;
+    const markLate = () => {
+      if (round !== this.state.round) return;
+      this.answers.set(id, { id, value: null, error: null, ...this.answers.get(id), isLate: true });
+      this.forceUpdate();
+    };
+    const timer = setTimeout(markLate, LATE_MS);
     const [answer] = await askEach([id], this.props.load);
+    clearTimeout(timer);
     // If the page's own node is gone, the banner says so, and the last answers stay.
     if (round === this.state.round && !isProblem(answer.error, "unreachable")) {
       this.answers.set(id, answer);
@@ -116,7 +127,13 @@ export function Silent({ answers, node }) {
   // All members know the same users, so one refusal stands for all.
   const refused = answers.find((it) => it.error && (isProblem(it.error, "forbidden") || !it.id));
   if (refused) return html`<${Failure} error=${refused.error} />`;
-  return answers.map(({ id, error }) => {
+  return answers.map(({ id, value, error, isLate }) => {
+    if (isLate && id && !error) {
+      return html`
+        <p key=${id} class="notice warn" role="status">
+          <b>Waiting for ${id}.</b> That member's data is ${value === null ? "missing" : "out of date"}.
+        </p>`;
+    }
     const member = node?.members.find((it) => it.id === id);
     const link = node && member?.alive && id !== node.id && onMember(member, node);
     return (

@@ -55,7 +55,7 @@ const COLUMNS = [
 function card(answers) {
   if (answers.every((it) => it.value === null)) return null;
   const rows = totalsByUser(answers.flatMap((it) => it.value ?? []));
-  const missing = answers.filter((it) => it.error).map((it) => it.id);
+  const missing = answers.filter((it) => it.value === null).map((it) => it.id);
   const scope = missing.length > 0 ? `, without ${missing.join(", ")}` : "";
   const table = html`<${SortedTable} rows=${rows} columns=${COLUMNS} first="Write cost"
     identity=${(/** @type {Usage} */ it) => it.user} max=${SHOWN_MAX} />`;
