@@ -21,7 +21,7 @@ use crate::{http, quorate, tool};
 const KEY: &str = "--backup-key-file";
 
 /// Generates a key file, and returns its path and the key's ID.
-fn keygen(dir: &Path, name: &str) -> (String, String) {
+pub(super) fn keygen(dir: &Path, name: &str) -> (String, String) {
     let file = text(&dir.join(name));
     quorate::done(&["backup", "keygen", &file]);
     let id = fs::read_to_string(&file).unwrap().split(' ').nth(3).unwrap().to_owned();
@@ -180,6 +180,28 @@ fn without_the_key_nobody_adds_plain_files_to_encrypted_backups() {
         let file = place.join(name);
         assert!(is_encrypted(&file) || fs::metadata(&file).unwrap().len() == 0, "{name}");
     }
+}
+
+#[test]
+fn neither_a_named_file_nor_a_damaged_backup_admits_a_plain_backup_beside_encrypted_ones() {
+    let (cluster, other) = (Cluster::of(1), Cluster::of(1));
+    let ((key, _), dir) = (keygen(cluster.dir(), "key"), cluster.dir().join("backups"));
+    let (place, named) = (text(&dir) + "/", text(&dir.join("named.qbk")));
+    let create = |file| ["backup", "create", file, "--addr", cluster.addr(0), KEY, &key];
+    quorate::done(&create(&place));
+    let newest = quorate::json(&create(&place))["file"].take();
+    for is_damaged in [false, true] {
+        if is_damaged {
+            fs::write(newest.as_str().unwrap(), "").unwrap();
+        }
+        for file in [&named, &place] {
+            let plain = quorate::run(&create(file)[..5]);
+            assert!(plain.err.contains("are encrypted; pass --backup-key-file"), "{plain:?}");
+        }
+    }
+    assert_eq!(names(&dir).len(), 2);
+    quorate::done(&create(&named));
+    quorate::done(&["backup", "create", &text(&dir.join("other.qbk")), "--addr", other.addr(0)]);
 }
 
 #[test]

@@ -12,6 +12,7 @@ use std::thread::{self, JoinHandle};
 use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 
+use super::encrypted::keygen;
 use super::s3::{KEY, PREFIX, Proxy, SECRET, Server};
 use super::{contents, fill, metric, names, only_has, restored, shown};
 use crate::cluster::Cluster;
@@ -161,6 +162,37 @@ fn an_object_that_reads_back_corrupt_is_removed_and_a_denied_read_is_reported() 
         assert!(String::from_utf8_lossy(&created.stderr).contains(words), "{created:?}");
         assert_eq!(names(&server.objects()).len(), objects);
     }
+}
+
+#[test]
+fn write_only_credentials_add_no_plain_backup_beside_backups_that_they_cannot_read() {
+    let Some(server) = Server::start(&[]) else { return };
+    let cluster = Cluster::of(1);
+    let denied = Fault::Refusal(403, "AccessDenied");
+    let (endpoint, faults) = faulty(&server, &[(RANGE, denied); 100]);
+    let (key, credentials) = (keygen(cluster.dir(), "key").0, server.credentials());
+    let s3 = ["--s3-endpoint", &endpoint, "--s3-credentials-file", &credentials];
+    let create = |name: &str, flags: &[&str]| {
+        let url = format!("{PREFIX}/{name}");
+        quorate::run(
+            &[&["backup", "create", &url, "--addr", cluster.addr(0)], &s3[..], flags].concat(),
+        )
+    };
+    let with_key = ["--backup-key-file", &key];
+    for (name, flags) in [("a", &[][..]), ("", &with_key), ("", &with_key), ("b", &with_key)] {
+        let created = create(name, flags);
+        assert_eq!(created.code, Some(0), "{created:?}");
+    }
+    for name in ["", "c"] {
+        let plain = create(name, &[]);
+        assert!(plain.code == Some(1) && plain.err.contains("can't check whether"), "{plain:?}");
+    }
+    assert_eq!(names(&server.objects()).len(), 4);
+
+    // A policy for only one object also denies the listing of the other backups.
+    faults.lock().unwrap().extend([("quorate-", denied); 100]);
+    let created = create("c", &[]);
+    assert_eq!(created.code, Some(0), "{created:?}");
 }
 
 /// Starts a relay to the node. Returns its address, and a thread that finishes once a complete

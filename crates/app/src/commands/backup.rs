@@ -112,10 +112,15 @@ pub(crate) fn create(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
     let server = server.map_err(Failure::unanswered)?;
     let source =
         Source { net: Arc::clone(&env.net), server: server.clone(), stale: stale.unwrap_or(false) };
+    // Only the backup's header has the cluster ID, and the log index for the file name.
+    let begin = || source.clone().begin().with_header().map_err(Failure::other);
     let (begun, target) = if target.holds_files(&layers)? {
-        // The file name contains the log index, which is known only from the backup's header.
-        let (begun, contents) = source.clone().begin().with_header().map_err(Failure::other)?;
+        let (begun, contents) = begin()?;
         (Some(begun), target.file_for(&layers, &contents)?)
+    } else if let Some(parent) = target.parent_with_backups(&layers)? {
+        let (begun, contents) = begin()?;
+        place::check_key(&*parent, &contents.header.cluster.to_string())?;
+        (Some(begun), target)
     } else {
         (None, target)
     };

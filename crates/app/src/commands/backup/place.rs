@@ -109,20 +109,35 @@ pub(super) fn backups_in(destination: &dyn Destination) -> Result<Vec<(Name, Fil
     Ok(all_backups_among(&destination.list(Name::PREFIX).map_err(failed)?))
 }
 
-/// Refuses to add an unencrypted backup of `cluster` if its newest backup is encrypted.
-fn check_key(destination: &dyn Destination, cluster: &str) -> Result<(), Failure> {
-    let newest = backups_in(destination)?.into_iter().rfind(|(name, _)| name.cluster == cluster);
-    let Some((_, file)) = newest.filter(|_| destination.key_ids().is_empty()) else {
+/// Refuses to add an unencrypted backup of `cluster` if its newest intact backup is encrypted, or
+/// can't be read.
+pub(super) fn check_key(destination: &dyn Destination, cluster: &str) -> Result<(), Failure> {
+    if !destination.key_ids().is_empty() {
         return Ok(());
-    };
-    match key_counts(destination, &file) {
-        Err(BackupError::Key(_)) => Err(Failure::usage(format!(
-            "the backups in {destination} are encrypted; pass --backup-key-file, or choose another \
-             location for an unencrypted backup"
-        ))),
-        // A damaged or unreadable backup must not prevent a new one.
-        Ok(_) | Err(_) => Ok(()),
     }
+    let advice = "pass --backup-key-file, or choose another location for an unencrypted backup";
+    let backups = backups_in(destination)?;
+    for (_, file) in backups.iter().rev().filter(|(name, _)| name.cluster == cluster) {
+        match key_counts(destination, file) {
+            // Without a key, only an unencrypted file reveals its version.
+            Ok(_) | Err(BackupError::Version(_)) => return Ok(()),
+            Err(BackupError::Key(_)) => {
+                return Err(Failure::usage(format!(
+                    "the backups in {destination} are encrypted; {advice}"
+                )));
+            }
+            Err(BackupError::Io(error)) if error.kind() != ErrorKind::NotFound => {
+                return Err(failed(format!(
+                    "can't check whether the backups in {destination} are encrypted: {error}. \
+                     Make {} readable, {advice}",
+                    file.name
+                )));
+            }
+            // A damaged or just deleted backup must not prevent a new one, but proves nothing.
+            Err(_) => {}
+        }
+    }
+    Ok(())
 }
 
 impl BackupLocation {
@@ -153,6 +168,31 @@ impl BackupLocation {
                 Err(error) if error.kind() == ErrorKind::PermissionDenied => Ok(false),
                 Err(error) => Err(failed(error)),
             },
+        }
+    }
+
+    /// Returns the directory or prefix of this file, if it contains backups.
+    pub(super) fn parent_with_backups(
+        &self,
+        layers: &Layers,
+    ) -> Result<Option<Box<dyn Destination>>, Failure> {
+        let parent = match self {
+            Self::Local(path) if path == STANDARD => return Ok(None),
+            Self::Local(path) => {
+                let path = path::in_full(Path::new(path));
+                Self::Local(path.parent().unwrap_or(&path).display().to_string())
+            }
+            Self::S3(location) => Self::S3(split(location).0),
+        };
+        let parent = parent.destination(layers)?;
+        match parent.list(Name::PREFIX) {
+            Ok(files) if all_backups_among(&files).is_empty() => Ok(None),
+            Ok(_) => Ok(Some(parent)),
+            // The user may have access to only that one file. Creating it reports a missing parent.
+            Err(it) if matches!(it.kind(), ErrorKind::PermissionDenied | ErrorKind::NotFound) => {
+                Ok(None)
+            }
+            Err(error) => Err(failed(error)),
         }
     }
 
