@@ -1,6 +1,5 @@
 """Checks the periodic maintenance that nodes must run automatically, and that their resource usage does not grow."""
 
-import os
 from collections import defaultdict
 from pathlib import Path
 
@@ -37,7 +36,7 @@ class Timers:
         old = max((revision for at, revision in self.revisions if at < now - 1.1 * HOUR), default=0)
         eventually("old history is compacted", lambda: metrics()["versioned_compacted_revision"] >= old)
         eventually("this hour has its backup", lambda: metrics().get("backup_last_success_timestamp_seconds", 0) >= now // HOUR * HOUR)
-        eventually("old backups are removed", lambda: len(os.listdir(self.nodes.backups)) <= BACKUPS_KEPT)
+        eventually("old backups are removed", lambda: len(list(self.nodes.backups.glob("quorate-*"))) <= BACKUPS_KEPT)
         self.backups.update(path.name for path in self.nodes.backups.glob("*.qbk"))
         if now >= self.scrubbed_at + DAY:
             eventually("this day has its scrub", lambda: metrics()["scrubs_total"] > self.scrubs)

@@ -4,6 +4,7 @@ mod archive;
 pub(crate) mod coverage;
 mod encrypted;
 mod faults;
+mod retention;
 mod role;
 mod s3;
 mod unreliable;
@@ -58,9 +59,11 @@ fn metric(cluster: &Cluster, node: usize, name: &str) -> u64 {
     value.unwrap_or_else(|| panic!("no {name} in {page}")).parse().unwrap()
 }
 
+/// Lists the files in `dir`, except for the members' retention policies.
 pub(crate) fn names(dir: &Path) -> BTreeSet<String> {
     let entries = fs::read_dir(dir).into_iter().flatten();
-    entries.map(|entry| entry.unwrap().file_name().into_string().unwrap()).collect()
+    let names = entries.map(|entry| entry.unwrap().file_name().into_string().unwrap());
+    names.filter(|name| !name.starts_with("retention-")).collect()
 }
 
 /// Waits until `dir` has `count` backups, and nothing else but `others`.

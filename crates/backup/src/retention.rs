@@ -3,6 +3,7 @@
 mod comparison;
 mod losses;
 mod periods;
+mod policies;
 
 use std::io::{self, ErrorKind};
 use std::time::Duration;

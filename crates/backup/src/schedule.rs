@@ -12,6 +12,7 @@
 //! accumulate and a member with a wrong clock cannot start early.
 
 mod record;
+mod second_writer;
 #[cfg(test)]
 mod tests;
 mod turn;
@@ -44,6 +45,8 @@ const STALLED_AFTER: Duration = Duration::from_secs(5 * 60);
 /// With an archive, the scheduler checks that the last backup exists once per this many archive
 /// intervals.
 const LOOKED_FOR_EVERY: u32 = 10;
+/// How often a member checks that the backup location has its retention policy.
+const PUBLISHED_EVERY: Duration = Duration::from_secs(60);
 
 /// A member's configuration for scheduled backups.
 #[derive(Clone, Debug)]
@@ -116,6 +119,7 @@ impl Schedules {
             volume: self.volume.clone(),
             worker: None,
             pruned_for: None,
+            published_at: None,
             has_seen_own_place: false,
             looked_at: Instant::now(),
             missed: None,
@@ -151,6 +155,8 @@ struct Scheduler {
     worker: Option<JoinHandle<()>>,
     /// The backup after which retention was last applied.
     pruned_for: Option<Success>,
+    /// When this member last tried to record the retention policy of its current plan.
+    published_at: Option<Instant>,
     /// False until a backup has been written to this member's location, and a backup is due until
     /// then. Only a change of location resets it. Otherwise members with different locations would
     /// trigger each other's backups endlessly.
@@ -201,6 +207,7 @@ impl Scheduler {
             }
         };
         let before = std::mem::replace(&mut self.plan, plan);
+        self.published_at = None;
         if before.schedule().place() != self.plan.schedule().place() {
             self.has_seen_own_place = false;
             self.prepare();
@@ -232,6 +239,7 @@ impl Scheduler {
                 continue;
             }
             let history = &backup.history;
+            self.publish_retention(&status, history);
             self.has_seen_own_place |= history.last.as_ref().is_some_and(|it| it.place == place);
             let has_gap = archives(&status, &backup, &place).flatten().any(turn::is_due_after_gap);
             let has_vanished = self.missed.is_some() && self.missed == history.last;
@@ -255,6 +263,20 @@ impl Scheduler {
                 }
             }
         }
+    }
+
+    /// Records this member's retention policy in the backup location, where the other members read
+    /// it. This is repeated, because the location may have been unavailable or emptied.
+    fn publish_retention(&mut self, status: &Status, history: &History) {
+        if self.published_at.is_some_and(|at| at.elapsed() < PUBLISHED_EVERY) {
+            return;
+        }
+        let (plan, history, node) = (self.plan.clone(), history.clone(), status.node);
+        let publish = move |_: &Progress| work::publish_retention(&plan, &history, node);
+        if let Err(reason) = self.supervise(Claim::AnyMember, Progress::default(), publish) {
+            tracing::warn!("can't record this member's backup retention: {reason}");
+        }
+        self.published_at = Some(Instant::now());
     }
 
     /// Returns the last backup if it must be visible to this member. Another member's backup may be
@@ -285,12 +307,18 @@ impl Scheduler {
     fn attempt(&mut self, status: &Status, before: &History, at_ms: u64, archived: Vec<u64>) {
         let destination = self.plan.destination.to_string();
         let (plan, history) = (self.plan.clone(), before.clone());
-        let prepare = move |it: &Progress| work::prepare(&plan, &history, at_ms, it);
+        let others = other_members(status);
+        let prepare = move |it: &Progress| work::prepare(&plan, &history, &others, at_ms, it);
         let found = self.supervise(Claim::Maker, Progress::default(), prepare);
         let lacks_last = found.as_ref().is_ok_and(|found| found.lacks_last);
         let vanished = self.visible_last(status, before).filter(|_| lacks_last);
         let outcome = found.and_then(|it| it.adopted.map_or_else(|| self.make(status, at_ms), Ok));
         let outcome = outcome.and_then(|success| Ok((self.reached(before, &success)?, success)));
+        // Order matters: releasing the claim proves that no other member has added a backup.
+        let foreign = match &outcome {
+            Ok((_, success)) => self.find_foreign(before, success),
+            Err(_) => Ok(None),
+        };
         let now_ms = self.record.now_ms();
         let failure = |reason| Failure { at_ms: now_ms, by: status.id.clone(), reason };
         let vanished = vanished.map(|Success { name, place, .. }| {
@@ -318,10 +346,13 @@ impl Scheduler {
                 tracing::info!(destination, name, bytes, "scheduled backup stored and verified");
                 vanished.iter().for_each(|failure| tracing::warn!("{}", failure.reason));
                 self.has_seen_own_place = true;
-                // Order matters: remove archive files only after the backups that need them.
-                let pruned = self.prune(&status.cluster, &success);
-                let kept_up = self.keep_up_archive(&status.cluster, reached, archived);
-                if let Err(reason) = pruned.and(kept_up) {
+                self.pruned_for = Some(success.clone());
+                let cleaned = self.mark_foreign(&status.cluster, foreign).and_then(|()| {
+                    // Order matters: remove archive files only after the backups that need them.
+                    let pruned = self.prune(&status.cluster, &success);
+                    pruned.and(self.keep_up_archive(&status.cluster, reached, archived))
+                });
+                if let Err(reason) = cleaned {
                     let failure = failure(reason);
                     self.record.note(&|it| {
                         it.failures += u64::from(it.failure.as_ref() != Some(&failure));
@@ -330,6 +361,29 @@ impl Scheduler {
                 }
             }
         }
+    }
+
+    /// Returns the name of a backup that another cluster with the same ID has added since `before`.
+    fn find_foreign(&mut self, before: &History, own: &Success) -> Result<Option<String>, String> {
+        let destination = Arc::clone(&self.plan.destination);
+        let (before, own) = (before.clone(), own.clone());
+        let find = move |_: &Progress| second_writer::find(&*destination, &before, Some(&own));
+        self.supervise(Claim::Maker, Progress::default(), find)
+    }
+
+    /// Suspends retention if [`Self::find_foreign`] has found a backup. After an error, nothing may
+    /// be removed.
+    fn mark_foreign(
+        &mut self,
+        cluster: &str,
+        foreign: Result<Option<String>, String>,
+    ) -> Result<(), String> {
+        let Some(name) = foreign.map_err(|reason| old_files_stay(&reason))? else { return Ok(()) };
+        tracing::warn!("{name} has this cluster's ID, but this cluster did not create it");
+        let (destination, cluster) = (Arc::clone(&self.plan.destination), cluster.to_owned());
+        let mark = move |_: &Progress| second_writer::mark(&*destination, &cluster, &name);
+        let outcome = self.supervise(Claim::AnyMember, Progress::default(), mark);
+        outcome.map_err(|reason| old_files_stay(&reason))
     }
 
     /// Returns what is still known about the archive after the backup `success`, and each shard's
@@ -397,15 +451,15 @@ impl Scheduler {
         let history =
             History { cluster: cluster.to_owned(), last: Some(last.clone()), ..History::default() };
         let volume = self.volume.clone();
+        // A member may have joined during the backup.
+        let others = other_members(&self.record.read()?.0);
         let prune = move |it: &Progress| {
             // Every member runs this after each backup, so it also detects a new mount.
             volume.compare(&*plan.destination);
-            work::prune(&plan, &history, at_ms, it)
+            work::prune(&plan, &history, &others, at_ms, it)
         };
         let outcome = self.supervise(Claim::AnyMember, Progress::default(), prune);
-        outcome
-            .map_err(|reason| format!("the backup is good, but old files stay: {reason}"))
-            .inspect_err(|reason| tracing::warn!("{reason}"))
+        outcome.map_err(|reason| old_files_stay(&reason))
     }
 
     /// Removes the archive files that no backup needs, and records the earliest restorable point.
@@ -469,6 +523,18 @@ impl Scheduler {
         progress.cancel();
         Err(reason)
     }
+}
+
+/// Logs and returns the message for a good backup after which retention was not applied.
+fn old_files_stay(reason: &str) -> String {
+    let message = format!("the backup is good, but old files stay: {reason}");
+    tracing::warn!("{message}");
+    message
+}
+
+/// Returns the Raft IDs of the other members.
+fn other_members(status: &Status) -> Vec<u64> {
+    status.members.iter().map(|member| member.node).filter(|node| *node != status.node).collect()
 }
 
 const BLOCKS_WRITES: &str = "the values that were overwritten meanwhile take the leader beyond its \

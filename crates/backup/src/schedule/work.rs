@@ -11,7 +11,7 @@ use quorate_api::Backup;
 use quorate_api::backup::{History, Restorable, ShardHistory, Success};
 use quorate_api::shards::ShardId;
 
-use super::Plan;
+use super::{Plan, second_writer};
 use crate::{Destination, File, Name, Retention, archive};
 
 /// The state that a worker thread shares with the scheduler thread that supervises it.
@@ -97,9 +97,11 @@ pub(super) fn lacks(destination: &dyn Destination, backup: &Success) -> io::Resu
 }
 
 /// Inspects the destination before the attempt that starts at `at_ms`, and frees space there.
+/// `others` are the Raft IDs of the other members.
 pub(super) fn prepare(
     plan: &Plan,
     history: &History,
+    others: &[u64],
     at_ms: u64,
     progress: &Progress,
 ) -> io::Result<ExistingBackups> {
@@ -118,7 +120,7 @@ pub(super) fn prepare(
     let lacks_last = history.last.as_ref().filter(is_here).is_some_and(|it| file_of(it).is_none());
     // Ignore the age limit, which would remove all but one backup while attempts keep failing.
     let plan = Plan { retention: Retention { age: None, ..plan.retention }, ..plan.clone() };
-    if let Err(error) = prune(&plan, history, at_ms, progress) {
+    if let Err(error) = prune(&plan, history, others, at_ms, progress) {
         // Pruning runs again after the backup, and reports its failure then.
         tracing::debug!(%error, "old files were not removed before a backup");
     }
@@ -127,19 +129,35 @@ pub(super) fn prepare(
 
 /// Applies retention at `now_ms`. Counting starts at the recorded backup, which is therefore kept.
 /// If the location lacks that backup, counting starts at the newest earlier file that verifies.
+/// Backups that the policy of one of the members `others` keeps are also kept.
 pub(super) fn prune(
     plan: &Plan,
     history: &History,
+    others: &[u64],
     now_ms: u64,
     progress: &Progress,
 ) -> io::Result<()> {
     let (destination, last) = (&*plan.destination, history.last.as_ref());
+    second_writer::check(destination, &history.cluster)?;
+    if let Some(name) = second_writer::find(destination, history, None)? {
+        // Either `history` is outdated, or there is a second writer. The next backup decides.
+        tracing::debug!("old files stay, because {name} is newer than the recorded backup");
+        return Ok(());
+    }
+    let retention = plan.retention.with_policies_of(destination, &history.cluster, others)?;
     let is_good = |name: &Name, file: &File| {
         let Some(last) = last else { return false };
         let is_earlier = Name::parse(&last.name).is_some_and(|recorded| *name < recorded);
         is_file_of(last, file) || (is_earlier && verifies(destination, name, file, progress))
     };
-    plan.retention.apply(destination, &history.cluster, now_ms, &is_good)
+    retention.apply(destination, &history.cluster, now_ms, &is_good)
+}
+
+/// Records the retention policy of the member `node` in its backup location.
+pub(super) fn publish_retention(plan: &Plan, history: &History, node: u64) -> io::Result<()> {
+    plan.schedule().check_key(history).map_err(io::Error::other)?;
+    plan.destination.prepare()?;
+    plan.retention.publish(&*plan.destination, &history.cluster, node)
 }
 
 /// The restorable range of the archive, in the form that the backup record stores.
@@ -190,7 +208,8 @@ pub(super) fn keep_up_archive(
     }
     // Limit the time, because this member makes no backup meanwhile. The next round continues.
     let goes_on = || progress.step().is_ok() && begun.elapsed() < plan.every / 2;
-    let pruned = archive::prune(destination, cluster, &goes_on);
+    let pruned = second_writer::check(destination, cluster)
+        .and_then(|()| archive::prune(destination, cluster, &goes_on));
     Ok((RestorableRange { restorable, shards }, pruned))
 }
 
@@ -289,7 +308,7 @@ mod tests {
         let history = History { cluster: "aa".to_owned(), ..History::default() };
         for (last, lacks_last) in [(None, false), (success(1000), false), (success(62_000), true)] {
             let history = History { last, pending: success(61_000), ..history.clone() };
-            let found = prepare(&plan, &history, 119_999, &Progress::default()).unwrap();
+            let found = prepare(&plan, &history, &[], 119_999, &Progress::default()).unwrap();
             assert_eq!(found, ExistingBackups { adopted: None, lacks_last });
             assert_eq!(std::fs::read_dir(dir.path()).unwrap().count(), 2);
         }
