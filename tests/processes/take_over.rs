@@ -4,9 +4,10 @@
 use std::fs;
 
 use crate::client::Outcome;
-use crate::cluster::{Cluster, ENGINES};
+use crate::cluster::{Cluster, ENGINES, JoinMode};
 use crate::patience::LONG;
 use crate::quorate::{done, json};
+use crate::users::nodes::wait_until_serving;
 use crate::wire::{Rule, Wire};
 
 const OLD: [usize; 3] = [0, 1, 2];
@@ -113,4 +114,24 @@ fn a_region_that_starts_again_stops_and_its_machines_join_the_new_cluster() {
         cluster.wait_for_voters(3);
         assert_eq!(cluster.ask::<String>(1, &["GET", "new"]), "still");
     });
+}
+
+#[test]
+fn without_a_secret_the_old_cluster_stops_although_the_password_has_changed() {
+    let mut cluster = Cluster::empty(&[]);
+    let file = cluster.dir().join("password");
+    fs::write(&file, "old").unwrap();
+    let flags = ["--password-file", file.to_str().unwrap()];
+    let old = cluster.add_with_flags(JoinMode::Bootstrap, &flags);
+    let standby = cluster.add_with_flags(JoinMode::Join, &[&flags[..], &["--learner"]].concat());
+    wait_until_serving(&cluster, standby, "old");
+    assert!(cluster.terminate(standby).success());
+
+    let made = json(&["recover", "--data-dir", &dir(&cluster, standby), "--take-over", "--yes"]);
+    // The old member read the file when it started.
+    fs::write(&file, "new").unwrap();
+    cluster.restart(standby);
+    assert_eq!(cluster.wait_for_end(old, LONG).code(), Some(3));
+    let new = made["recovered"]["cluster"].as_str().unwrap();
+    cluster.wait_for_log(old, &format!("taken over by cluster {new}"));
 }

@@ -4,7 +4,7 @@ mod diagnostics;
 mod key_names;
 mod load;
 mod logins;
-mod nodes;
+pub(crate) mod nodes;
 
 use std::sync::atomic::{AtomicBool, Ordering};
 

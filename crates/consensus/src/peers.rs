@@ -82,10 +82,10 @@ pub trait PeerAdmissionPolicy {
     fn memory_capacity_bytes(&self) -> u64 {
         0
     }
-    /// Returns the ID of a member's data directory, or 0 for any other node. A peer may prove that
-    /// ID instead of a [password](Passwords).
-    fn instance_of(&self, _: NodeId) -> u64 {
-        0
+    /// Returns the IDs of the members' data directories. A peer may prove one of these IDs instead
+    /// of a [password](Passwords).
+    fn instances(&self) -> Vec<u64> {
+        Vec::new()
     }
     /// Decides whether the authenticated peer that sent `hello` may send us messages. An error is
     /// the reason to show in the peer's log. If this node is waiting to be added, it may adopt the

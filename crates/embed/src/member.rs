@@ -35,7 +35,7 @@ use tokio::sync::watch;
 use crate::listen::ProtocolServers;
 
 /// How often a hold checks whether the node has loaded its data.
-const LOADING_PAUSE: Duration = Duration::from_millis(50);
+pub(crate) const LOADING_PAUSE: Duration = Duration::from_millis(50);
 
 /// The `Api` that the protocol servers use. It forwards requests to the node or the shard router,
 /// and rejects them while the node is loading its data.

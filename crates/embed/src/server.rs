@@ -13,7 +13,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::task::Poll;
 
-use quorate_api::acl::{Users, digest};
+use quorate_api::acl::{Roster, Users, digest};
 use quorate_api::audit::{Audit, Outcome, Record, Subject};
 use quorate_api::buffers::Pool;
 use quorate_api::load::{Ledger, Load};
@@ -34,7 +34,7 @@ use tokio::sync::{mpsc, oneshot, watch};
 use crate::audit::members;
 use crate::keep_alive::TcpKeepAliveSetting;
 use crate::listen::{self, Listen, ProtocolServers};
-use crate::member::NodeApiProxy;
+use crate::member::{LOADING_PAUSE, NodeApiProxy};
 use crate::pacer::ConnectionTaskThrottle;
 use crate::places::ConnectionLimits;
 use crate::{etcd, front_threads, live_settings, warnings};
@@ -255,7 +255,8 @@ fn complete_config(
 ) -> Result<Passwords, ServeError> {
     find_addrs(node, bound);
     let for_nodes = Passwords::default();
-    for_nodes.set(password.map(|password| vec![digest(password.as_bytes())]));
+    // The users that the node has yet to load may require a password.
+    for_nodes.set(Some(Vec::from_iter(password.map(|password| digest(password.as_bytes())))));
     node.secret = encrypting(env, node.secret.clone())?.or_passwords(for_nodes.clone());
     // Create a new buffer pool and new load statistics. Otherwise, nodes whose configurations were
     // cloned from one value would share them.
@@ -406,7 +407,7 @@ impl Server {
         let ProtocolServers { http, http_open, etcd, .. } = fronts;
         let http = HttpServerHandle { server: http, shutdown: http_shutdown, open: http_open };
         let server = move |node: Node| {
-            show_users(&node, password, http_users, for_nodes);
+            tasks.extend(show_users(&env, &node, password, http_users, for_nodes));
             member.starts(node.clone());
             let changes = node.topology_changes();
             tasks.push(Box::pin(follow_topology(changes, Rc::clone(&resp), etcd)));
@@ -576,26 +577,43 @@ fn start_record(config: &Config) -> Record {
 
 /// Sets the configured password on the node, and publishes the node's ACL users now and after every
 /// change: on the channel `shown` for the protocol servers, and in `for_nodes` for the handshakes.
+/// The handshakes follow only once the node has loaded its users, for which the returned task waits.
 fn show_users(
+    env: &Env,
     node: &Node,
     password: Option<String>,
     shown: watch::Sender<Arc<Users>>,
     for_nodes: Passwords,
-) {
+) -> Option<Task> {
     let roster = node.roster();
     let own = password.map(|password| {
         roster.set_password(password.as_bytes());
         digest(password.as_bytes())
     });
-    let here = Rc::downgrade(&roster);
-    let publish = move || {
-        if let Some(roster) = here.upgrade() {
-            for_nodes.set(roster.users().passwords_for_nodes(own.as_deref()));
-            shown.send_replace(roster.users());
-        }
+    follow_users(&roster, move |users| drop(shown.send_replace(users)));
+    let follow = move || {
+        follow_users(&roster, move |users| {
+            for_nodes.set(users.passwords_for_nodes(own.as_deref()));
+        });
     };
-    publish();
-    roster.listen(publish);
+    if !node.is_loading() {
+        follow();
+        return None;
+    }
+    let (clock, node) = (env.clock.clone(), node.clone());
+    Some(Box::pin(async move {
+        while node.is_loading() {
+            clock.sleep(LOADING_PAUSE).await;
+        }
+        follow();
+    }))
+}
+
+/// Calls `publish` with the users of `roster`, now and after every change.
+fn follow_users(roster: &Rc<Roster>, publish: impl Fn(Arc<Users>) + 'static) {
+    publish(roster.users());
+    let weak = Rc::downgrade(roster);
+    roster.listen(move || weak.upgrade().into_iter().for_each(|roster| publish(roster.users())));
 }
 
 /// Returns the Redis server's options that derive from the node's configuration.

@@ -12,7 +12,7 @@ fn password_file(cluster: &Cluster, password: &str) -> String {
 }
 
 /// Waits until `node` has written and read a key for a client with `password`.
-fn wait_until_serving(cluster: &Cluster, node: usize, password: &str) {
+pub(crate) fn wait_until_serving(cluster: &Cluster, node: usize, password: &str) {
     until("the node is ready", LONG, || {
         let answer = http::get(cluster.addr(node), "/readyz").map_err(|it| it.to_string())?;
         (answer.status == 200).then_some(()).ok_or(answer.text())

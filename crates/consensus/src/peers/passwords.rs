@@ -21,6 +21,9 @@ pub(super) const UNKNOWN_DIALLER: &str = "the peer admits only nodes that know i
 pub(super) const UNKNOWN_ACCEPTOR: &str = "the peer does not know this node's password: give both \
     nodes the same password or cluster secret, and upgrade the peer if it runs 0.6.0";
 
+/// Each password costs the dialler one connection. A rotation needs two passwords.
+const TRIED_PASSWORDS_MAX: usize = 8;
+
 /// The hashes of the passwords that admit a node to the cluster. Clones share their content,
 /// because the passwords can change while the node runs.
 #[derive(Clone, Default)]
@@ -40,7 +43,7 @@ impl std::fmt::Debug for Passwords {
 }
 
 impl Passwords {
-    /// Replaces the hashes. This node proves the first one to other nodes. `None` admits every
+    /// Replaces the hashes, which this node tries in order with other nodes. `None` admits every
     /// node, and an empty list admits only the existing members.
     pub fn set(&self, digests: Option<Vec<String>>) {
         self.state().digests = digests;
@@ -90,7 +93,8 @@ impl Credential {
         // A node that accepts a secret has peers that already use the secret instead of any key.
         let needs_secret = passwords.state().old_links.strong_count() > 0
             || secret.accepted().any(|other| !other.is_empty());
-        let keys = keys.into_iter().take(1).chain(id).map(Self::Key);
+        let mut keys = keys.into_iter().take(TRIED_PASSWORDS_MAX);
+        let keys = keys.next().into_iter().chain(id).chain(keys).map(Self::Key);
         keys.chain(needs_secret.then_some(Self::Secret)).collect()
     }
 
@@ -101,12 +105,13 @@ impl Credential {
         (hello, nonce): (&Hello, &Nonce),
     ) -> Option<Self> {
         let Some(passwords) = secret.passwords() else { return Some(Self::Secret) };
-        let ids = [admission.info().instance, admission.instance_of(hello.info.node)];
+        // A recovered node has a new member ID, so any member's data directory counts.
+        let (own, members) = (admission.info().instance, admission.instances());
         let keys = passwords.keys();
-        let names_id = std::iter::zip(ids, [hello.to_instance, hello.info.instance])
-            .any(|(known, named)| known != 0 && known == named);
+        let names_id = (own != 0 && own == hello.to_instance)
+            || (hello.info.instance != 0 && members.contains(&hello.info.instance));
         let unproven = (keys.is_none() || names_id).then_some(Self::Secret);
-        let mut keys = keys.into_iter().flatten().chain(id_keys(ids));
+        let mut keys = keys.into_iter().flatten().chain(id_keys(members)).chain(id_keys([own]));
         keys.find(|key| nonce.announces(key)).map(Self::Key).or(unproven)
     }
 
@@ -128,7 +133,7 @@ impl Credential {
 }
 
 /// Returns a key for each known ID of a data directory. An unknown ID is 0.
-fn id_keys(ids: [u64; 2]) -> impl Iterator<Item = Secret> {
+fn id_keys(ids: impl IntoIterator<Item = u64>) -> impl Iterator<Item = Secret> {
     ids.into_iter().filter(|id| *id != 0).map(|id| Secret::new(id.to_string().as_bytes()))
 }
 

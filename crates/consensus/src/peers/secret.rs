@@ -54,6 +54,11 @@ impl Secret {
         self.is_empty().then_some(&self.passwords)
     }
 
+    /// Returns true if a node needs a secret or a password to connect to this node.
+    pub fn is_required(&self) -> bool {
+        self.passwords().is_none_or(Passwords::is_required)
+    }
+
     /// Returns every secret that a peer may use, starting with the primary secret.
     pub(super) fn accepted(&self) -> impl Iterator<Item = Self> {
         let other = Self { bytes: self.other.clone(), ..self.clone() };

@@ -73,8 +73,8 @@ impl PeerAdmissionPolicy for AdmitAllPeers {
             ..NodeInfo::default()
         }
     }
-    fn instance_of(&self, _: NodeId) -> u64 {
-        MEMBER_INSTANCE
+    fn instances(&self) -> Vec<u64> {
+        vec![MEMBER_INSTANCE]
     }
     fn admit(&self, _: Hello) -> Pin<Box<dyn Future<Output = Result<(), String>>>> {
         Box::pin(std::future::ready(Ok(())))
@@ -292,6 +292,7 @@ fn without_a_secret_two_strangers_connect_only_if_they_share_a_password() {
         meet_with(hello, dialler, acceptor, None).map(drop).map_err(|error| error.to_string())
     };
     assert_eq!(join(with_passwords(&["b"]), with_passwords(&["a", "b"])), Ok(()));
+    assert_eq!(join(with_passwords(&["a", "b"]), with_passwords(&["b"])), Ok(()));
     for dialler in [Secret::default(), with_passwords(&["c"]), with_passwords(&[]), plain()] {
         assert_eq!(join(dialler, with_passwords(&["a"])).unwrap_err(), passwords::UNKNOWN_DIALLER);
     }

@@ -47,10 +47,10 @@ impl PeerAdmissionPolicy for PeerAdmission {
         driver.borrow().health.gossip.machines.settings.memory_capacity_bytes()
     }
 
-    fn instance_of(&self, node: NodeId) -> u64 {
-        let Some(driver) = self.0.upgrade() else { return 0 };
+    fn instances(&self) -> Vec<u64> {
+        let Some(driver) = self.0.upgrade() else { return Vec::new() };
         let replica = &driver.borrow().replica;
-        replica.members().get(node).map_or(0, |member| member.instance)
+        replica.members().iter().map(|(_, member)| member.instance).collect()
     }
 
     fn admit(&self, hello: Hello) -> Pin<Box<dyn Future<Output = Result<(), String>>>> {

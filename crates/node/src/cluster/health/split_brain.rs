@@ -16,7 +16,7 @@
 //!
 //! If the first node of a cluster loses its disk, it bootstraps a new cluster and has no seeds to
 //! probe. The members of its old cluster still connect to it, and the node reports them. The node
-//! rejects clients only if those members prove its cluster secret, because a cluster with an
+//! rejects clients only if those members prove its secret or password, because a cluster with an
 //! outdated address must not be able to disable an unrelated node.
 //!
 //! A cluster that has [taken over](crate::cluster::take_over) was chosen by an operator, so it
@@ -53,7 +53,7 @@ enum Cause {
     ExpectsMembers(usize),
     /// The node is the only member, and has found another cluster at a seed address.
     OtherCluster,
-    /// The node has bootstrapped alone, and another cluster with its secret connects to it.
+    /// The node has bootstrapped alone, and another cluster proves its secret or password.
     Expected,
     /// The node is the only member, and has not probed its seed addresses yet.
     NotProbedYet,
@@ -179,7 +179,7 @@ impl SplitBrain {
             return Some(Cause::TakenOver(by));
         }
         let is_expected =
-            !self.callers.is_empty() && !local.config.secret.is_empty() && !local.is_shard();
+            !self.callers.is_empty() && local.config.secret.is_required() && !local.is_shard();
         match local.config.entrance {
             _ if !is_sole_member(replica) || !replica.old_clusters().is_empty() => None,
             JoinMode::Expect(nodes @ 2..) if !replica.members().has_leavers() => {
@@ -227,7 +227,8 @@ impl SplitBrain {
 
     /// Logs once why this node rejects clients, if the reason concerns the whole cluster.
     pub(crate) fn log_cause(&mut self) {
-        if let Some(cause @ (Cause::ExpectsMembers(_) | Cause::OtherCluster)) = self.cause
+        if let Some(cause @ (Cause::ExpectsMembers(_) | Cause::OtherCluster | Cause::Expected)) =
+            self.cause
             && !std::mem::replace(&mut self.is_cause_logged, true)
         {
             tracing::warn!("not ready: {}", explain(cause));

@@ -35,7 +35,7 @@ impl Recipient {
                 tracing::warn!(
                     addr, %error,
                     "what answers at an address of the old cluster can't be told of the take-over. \
-                     If it is an old member, with another secret or a version before 0.4.0, stop it"
+                     If it is an old member, with another secret or an earlier release, stop it"
                 );
             }
             // Log nothing: connection failures are expected after the loss of a region, and a node
