@@ -193,7 +193,7 @@ impl Session {
         {
             return Err(Reply::err(
                 "The 'default' user can't have nopass while the node has a password: remove \
-                 requirepass or --password-file, and restart the node",
+                 requirepass or the password file, and restart the node",
             ));
         }
         let users = self.server.users();

@@ -107,7 +107,8 @@ impl Session {
         }
         self.profile.command.set(Some(spec));
         self.profile.subcommand.set(subcommand.map(|row| row.name));
-        if self.waits_for_loading(spec, args) || self.waits_for_new_users(spec, args) {
+        let flags = subcommand.map_or(spec.flags, |row| row.flags);
+        if self.waits_for_loading(spec, flags, args) || self.waits_for_new_users(spec, args) {
             return DispatchResult::Later;
         }
         if !self.access.is_known() && !spec.flags.has(Flags::NO_AUTH) {
@@ -123,7 +124,6 @@ impl Session {
         {
             return self.refuse(spec, of, Ok(reply));
         }
-        let flags = subcommand.map_or(spec.flags, |row| row.flags);
         // A pub/sub command gets here during loading only if the node is shutting down.
         let needs_member = !flags.has(Flags::ANYTIME) || flags.has(Flags::PUBSUB);
         if needs_member && self.server.is_loading() {

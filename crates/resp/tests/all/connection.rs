@@ -90,6 +90,8 @@ fn a_command_that_redis_serves_while_loading_waits_for_the_data() {
         ("PUBLISH news hello", ":0\r\n"),
         ("PUBSUB NUMPAT", ":0\r\n"),
         ("WATCH k", "+OK\r\n"),
+        ("CONFIG SET slowlog-max-len 7", "+OK\r\n"),
+        ("CLIENT LIST", "$"),
         ("ACL USERS", "*1\r\n"),
         ("AUTH nobody secret", "-WRONGPASS "),
     ] {
