@@ -5,6 +5,7 @@ use std::fmt::{Debug, Display};
 use std::io::{self, Read, Write};
 use std::path::Path;
 
+use quorate_api::backup::Schedule;
 use quorate_offline::backup::{self, BackupError, Census, KeyCounts, START_BYTES};
 
 use crate::encryption::stored_bytes_max;
@@ -128,6 +129,45 @@ pub(crate) fn first_after(mut files: Vec<File>, after: &str, count: usize) -> Ve
 /// The start of the file is unreadable, or the file is not a backup.
 pub fn key_counts(destination: &dyn Destination, file: &File) -> Result<KeyCounts, BackupError> {
     backup::key_counts(&mut *destination.open(&file.start(stored_bytes_max(START_BYTES)))?)
+}
+
+/// Returns true if `destination` has no key, although the newest intact backup of `cluster` is
+/// encrypted. A restore or a recovery changes the cluster ID, so the backups of other clusters
+/// decide while `cluster` has none.
+///
+/// # Errors
+/// The location can't be listed, or the deciding backup can't be read.
+pub fn has_encrypted_backups(destination: &dyn Destination, cluster: &str) -> io::Result<bool> {
+    if !destination.key_ids().is_empty() {
+        return Ok(false);
+    }
+    let mut backups = crate::all_backups_among(&destination.list(crate::Name::PREFIX)?);
+    backups.sort_by_key(|(name, _)| name.cluster == cluster);
+    for (_, file) in backups.iter().rev() {
+        match key_counts(destination, file) {
+            // Without a key, only an unencrypted file reveals its version.
+            Ok(_) | Err(BackupError::Version(_)) => return Ok(false),
+            Err(BackupError::Key(_)) => return Ok(true),
+            Err(BackupError::Io(error)) if error.kind() != io::ErrorKind::NotFound => {
+                let text = format!(
+                    "can't check whether the backups in {destination} are encrypted: {}: {error}",
+                    file.name
+                );
+                return Err(io::Error::new(error.kind(), text));
+            }
+            // A damaged or just deleted backup must not prevent a new one, but proves nothing.
+            Err(_) => {}
+        }
+    }
+    Ok(false)
+}
+
+/// Fails if a node of `cluster` would add unencrypted files to encrypted backups.
+pub(crate) fn check_key(destination: &dyn Destination, cluster: &str) -> io::Result<()> {
+    if has_encrypted_backups(destination, cluster)? {
+        return Err(io::Error::other(Schedule::missing_key(&destination.to_string())));
+    }
+    Ok(())
 }
 
 /// Counts the keys of each database and namespace in a backup. It stops reading once it has found

@@ -12,7 +12,7 @@
 //! accumulate and a member with a wrong clock cannot start early.
 
 mod record;
-mod second_writer;
+pub(crate) mod second_writer;
 #[cfg(test)]
 mod tests;
 mod turn;

@@ -201,7 +201,30 @@ fn neither_a_named_file_nor_a_damaged_backup_admits_a_plain_backup_beside_encryp
     }
     assert_eq!(names(&dir).len(), 2);
     quorate::done(&create(&named));
-    quorate::done(&["backup", "create", &text(&dir.join("other.qbk")), "--addr", other.addr(0)]);
+    // A restore changes the cluster ID, so the backups of another cluster count too.
+    let plain = quorate::run(&["backup", "create", &place, "--addr", other.addr(0)]);
+    assert!(plain.err.contains("are encrypted; pass --backup-key-file"), "{plain:?}");
+}
+
+#[test]
+fn a_recovered_cluster_without_the_key_adds_no_plain_file_to_encrypted_backups() {
+    let dir = tempfile::tempdir().unwrap();
+    let (key, place) = (keygen(dir.path(), "key").0, dir.path().join("backups"));
+    let flags = archive::flags(place.to_str().unwrap());
+    let mut cluster = Cluster::with_flags(1, &[&flags[..], &[KEY, &key]].concat());
+    shown(&cluster, 0, "a backup", |it| it["last"].is_object());
+    assert!(cluster.terminate(0).success());
+    let encrypted = names(&place);
+
+    quorate::done(&["recover", "--data-dir", &text(&cluster.recipe(0).data_dir), "--yes"]);
+    cluster.recipe_mut(0).flags.retain(|flag| flag != KEY && *flag != key);
+    cluster.restart(0);
+    cluster.tell(0, &["SET", "secret", "v"]);
+    let refusal =
+        format!("the backups in {} are encrypted, but this node has no key", text(&place));
+    cluster.wait_for_log(0, &format!("can't add to the archive: {refusal}"));
+    shown(&cluster, 0, "a refused backup", |it| it.to_string().contains(&refusal));
+    assert_eq!(names(&place), encrypted);
 }
 
 #[test]

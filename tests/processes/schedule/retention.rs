@@ -79,6 +79,13 @@ fn a_cluster_and_its_clone_delete_nothing_until_the_operator_has_separated_them(
     shown(&original, 0, "the original reports the conflict", &has_conflict);
     assert!(names(dir.path()).is_superset(&files), "{files:?}: {:?}", names(dir.path()));
 
+    let target = text(&clone.dir().join("restored"));
+    let restore = ["backup", "restore", &place, "--data-dir", &target];
+    for point in [&[][..], &["--until", "1s"]] {
+        let said = crate::quorate::refused(&[&restore[..], point].concat());
+        assert!(said.contains("another cluster with the same ID"), "{said}");
+    }
+
     let id = original.status(0).unwrap().text("/cluster");
     fs::remove_file(dir.path().join(format!("conflict-{id}.txt"))).unwrap();
     files.retain(|name| name.ends_with(".qbk"));

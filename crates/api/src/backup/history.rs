@@ -66,13 +66,19 @@ impl Schedule {
     pub fn check_key(&self, history: &History) -> Result<(), String> {
         let encrypted = self.place() + WITH_KEY;
         match &history.last {
-            Some(last) if last.place.starts_with(&encrypted) => Err(format!(
-                "the backups in {} are encrypted, but this node has no key; set backup-key-file, \
-                 or choose another location for unencrypted backups",
-                self.destination
-            )),
+            Some(last) if last.place.starts_with(&encrypted) => {
+                Err(Self::missing_key(&self.destination))
+            }
             _ => Ok(()),
         }
+    }
+
+    /// The error of a node without a key, whose `location` has encrypted backups.
+    pub fn missing_key(location: &str) -> String {
+        format!(
+            "the backups in {location} are encrypted, but this node has no key; set \
+             backup-key-file, or choose another location for unencrypted backups"
+        )
     }
 
     /// The interval in milliseconds, at least 1.

@@ -12,6 +12,7 @@ use quorate_api::backup::archive::{Errand, Point, Run};
 use tokio::sync::mpsc;
 
 use super::{ArchiveError, ends, listing, name, read_entries, watermark};
+use crate::destination::check_key;
 use crate::{Destination, File};
 
 /// The maximum number of upload threads, with one per group. A file needs seven S3 requests, so one
@@ -86,7 +87,14 @@ pub fn carry_out(destination: &dyn Destination, errand: Errand) {
     // Sending the result fails if the node has stopped, which is harmless.
     match errand {
         Errand::Find { cluster, since, done } => {
-            let reach = prepared.and_then(|()| listing::reach(destination, &cluster, since));
+            let reach = prepared.and_then(|()| {
+                let reach = listing::reach(destination, &cluster, since)?;
+                // A recovered or restored cluster has no record of the location's encryption.
+                if reach.end.index == 0 {
+                    check_key(destination, &cluster)?;
+                }
+                Ok(reach)
+            });
             drop(done.send(reach.map_err(|error| error.to_string())));
         }
         Errand::Store { run, token, pieces, done } => {

@@ -65,14 +65,18 @@ pub(super) fn mark(destination: &dyn Destination, cluster: &str, backup: &str) -
     upload.finish().map(drop)
 }
 
-/// Fails if a second writer has suspended retention.
-pub(super) fn check(destination: &dyn Destination, cluster: &str) -> io::Result<()> {
+/// Checks that the files with the ID `cluster` in `destination` belong to one history.
+///
+/// # Errors
+/// A cluster has found a second writer, or the destination has failed.
+pub fn check(destination: &dyn Destination, cluster: &str) -> io::Result<()> {
     let marker = marker_of(cluster);
     if destination.list(&marker)?.iter().all(|file| file.name != marker) {
         return Ok(());
     }
     Err(io::Error::other(format!(
         "another cluster with the same ID, such as a clone, has written backups to {destination}. \
-         Give the clone another backup-to, move its backups there, and then delete {marker}"
+         Give the clone another backup-to, move the backups that its log names there, and then \
+         delete {marker}"
     )))
 }

@@ -12,6 +12,7 @@ use quorate_api::backup::{History, Restorable, ShardHistory, Success};
 use quorate_api::shards::ShardId;
 
 use super::{Plan, second_writer};
+use crate::destination::check_key;
 use crate::{Destination, File, Name, Retention, archive};
 
 /// The state that a worker thread shares with the scheduler thread that supervises it.
@@ -96,6 +97,15 @@ pub(super) fn lacks(destination: &dyn Destination, backup: &Success) -> io::Resu
     Ok(!files.iter().any(|file| is_file_of(backup, file)))
 }
 
+/// Prepares the destination for writing, unless that would put plain files beside encrypted ones.
+fn open(plan: &Plan, history: &History) -> io::Result<()> {
+    let schedule = plan.schedule();
+    schedule.check_key(history).map_err(io::Error::other)?;
+    plan.destination.prepare()?;
+    let is_new = history.last.as_ref().is_none_or(|last| last.place != schedule.place());
+    if is_new { check_key(&*plan.destination, &history.cluster) } else { Ok(()) }
+}
+
 /// Inspects the destination before the attempt that starts at `at_ms`, and frees space there.
 /// `others` are the Raft IDs of the other members.
 pub(super) fn prepare(
@@ -106,8 +116,7 @@ pub(super) fn prepare(
     progress: &Progress,
 ) -> io::Result<ExistingBackups> {
     let (destination, schedule) = (&*plan.destination, plan.schedule());
-    schedule.check_key(history).map_err(io::Error::other)?;
-    destination.prepare()?;
+    open(plan, history)?;
     let files = destination.list(&Name::prefix_of(&history.cluster))?;
     let file_of = |success: &Success| files.iter().find(|file| is_file_of(success, file));
     let is_here = |success: &&Success| success.place == schedule.place();
@@ -155,8 +164,7 @@ pub(super) fn prune(
 
 /// Records the retention policy of the member `node` in its backup location.
 pub(super) fn publish_retention(plan: &Plan, history: &History, node: u64) -> io::Result<()> {
-    plan.schedule().check_key(history).map_err(io::Error::other)?;
-    plan.destination.prepare()?;
+    open(plan, history)?;
     plan.retention.publish(&*plan.destination, &history.cluster, node)
 }
 

@@ -80,6 +80,9 @@ impl Input {
         }
         if newest == Newest::OfOneCluster {
             require_one_cluster(&*destination, &backups)?;
+            if let Some((name, _)) = backups.last() {
+                state::require_one_writer(&*destination, &name.cluster)?;
+            }
         }
         match backups.pop() {
             Some((name, file)) => {

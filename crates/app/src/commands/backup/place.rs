@@ -7,9 +7,9 @@ use std::time::Duration;
 
 use quorate_backup::s3::{self, Bucket, Encryption, Location, RoleSource, Style};
 use quorate_backup::{
-    Destination, Directory, Encrypted, File, Name, all_backups_among, key_counts,
+    Destination, Directory, Encrypted, File, Name, all_backups_among, has_encrypted_backups,
 };
-use quorate_offline::backup::{BackupError, Contents};
+use quorate_offline::backup::Contents;
 
 use super::encryption;
 use crate::commands::destination::STANDARD;
@@ -109,35 +109,16 @@ pub(super) fn backups_in(destination: &dyn Destination) -> Result<Vec<(Name, Fil
     Ok(all_backups_among(&destination.list(Name::PREFIX).map_err(failed)?))
 }
 
-/// Refuses to add an unencrypted backup of `cluster` if its newest intact backup is encrypted, or
-/// can't be read.
+/// Refuses to add an unencrypted backup of `cluster` beside encrypted ones.
 pub(super) fn check_key(destination: &dyn Destination, cluster: &str) -> Result<(), Failure> {
-    if !destination.key_ids().is_empty() {
-        return Ok(());
-    }
     let advice = "pass --backup-key-file, or choose another location for an unencrypted backup";
-    let backups = backups_in(destination)?;
-    for (_, file) in backups.iter().rev().filter(|(name, _)| name.cluster == cluster) {
-        match key_counts(destination, file) {
-            // Without a key, only an unencrypted file reveals its version.
-            Ok(_) | Err(BackupError::Version(_)) => return Ok(()),
-            Err(BackupError::Key(_)) => {
-                return Err(Failure::usage(format!(
-                    "the backups in {destination} are encrypted; {advice}"
-                )));
-            }
-            Err(BackupError::Io(error)) if error.kind() != ErrorKind::NotFound => {
-                return Err(failed(format!(
-                    "can't check whether the backups in {destination} are encrypted: {error}. \
-                     Make {} readable, {advice}",
-                    file.name
-                )));
-            }
-            // A damaged or just deleted backup must not prevent a new one, but proves nothing.
-            Err(_) => {}
+    match has_encrypted_backups(destination, cluster) {
+        Ok(false) => Ok(()),
+        Ok(true) => {
+            Err(Failure::usage(format!("the backups in {destination} are encrypted; {advice}")))
         }
+        Err(error) => Err(failed(format!("{error}. Make the backups readable, {advice}"))),
     }
-    Ok(())
 }
 
 impl BackupLocation {

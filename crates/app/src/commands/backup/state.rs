@@ -11,8 +11,8 @@ use std::time::Duration;
 use quorate_api::duration::{self, LONGEST};
 use quorate_api::limits::SHARDS_MAX;
 use quorate_api::shards::ShardId;
-use quorate_backup::Destination;
 use quorate_backup::archive::{self, ArchiveError, BuiltCluster, Target};
+use quorate_backup::{Destination, check_single_writer};
 use quorate_client::progress::{Progress, Unit};
 use quorate_env::disk::DirLock;
 use quorate_offline::archive::Replay;
@@ -127,6 +127,15 @@ pub(super) fn cluster(layers: &Layers, destination: &dyn Destination) -> Result<
         Some(given) => format!("{destination} has no backup of cluster {given:?}. Choose:{all}"),
         None => format!("{destination} has backups of several clusters. Choose one:{all}"),
     }))
+}
+
+/// Fails if a clone has mixed its files with those of `cluster`, so that the newest may be wrong.
+pub(super) fn require_one_writer(
+    destination: &dyn Destination,
+    cluster: &str,
+) -> Result<(), Failure> {
+    check_single_writer(destination, cluster)
+        .map_err(|error| failed(format!("{error}. To use one backup now, name its file")))
 }
 
 /// The temporary storage for a replay.
@@ -263,6 +272,7 @@ pub(crate) fn visit(
 ) -> Result<BuiltCluster, Failure> {
     let (cluster, dir) = (cluster(layers, destination)?, EngineDir::new(scratch)?);
     let dir = dir.as_ref().map(EngineDir::path);
+    require_one_writer(destination, &cluster)?;
     if let Target::Until(at_ms) = target {
         warn_if_log_is_ahead(destination, &cluster, at_ms)?;
     }
