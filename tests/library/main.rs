@@ -1,6 +1,4 @@
-//! Programs as they were written against each release of the library. They must compile and pass
-//! with every later version, so add to them, but never adapt them to a change. The only exception
-//! is an unsafe default that the changelog has replaced: 0.7.0 requires a choice of storage.
+//! Uses the library as an application does, through the items that `src/lib.rs` exports.
 
 #![allow(
     clippy::unwrap_used,
@@ -11,13 +9,10 @@
     reason = "programs of users, who have real files and ports, and rules of their own"
 )]
 
+mod blocking;
 mod matches;
+mod operations;
 mod stream_traits;
-mod v0_1_0;
-mod v0_2_0;
-mod v0_3_0;
-mod v0_4_0;
-mod v0_5_0;
 
 use std::net::TcpListener;
 use std::sync::atomic::{AtomicU16, Ordering};

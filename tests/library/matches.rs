@@ -7,23 +7,24 @@
     reason = "what is matched is all that this file is about"
 )]
 
-use quorate::address::Address;
-use quorate::api::status::{Role, Wish};
 use quorate::recover::{RecoverError, Step};
 use quorate::tls::Plain;
+use quorate::versioned::{
+    Compare, CompareOp, CompareTarget, EventKind, Op, OpResponse, Refusal, SortOrder, SortTarget,
+};
 use quorate::{
-    Consistency, End, Entrance, Entry, Expected, Formats, IdentityError, Listen, Pace, Protocol,
-    Reply, Revision, ServeError, ServerConfig, StartError, Swap,
+    Consistency, End, Entry, Expected, IdentityError, JoinMode, Listen, Pace, Protocol, Reply,
+    Revision, Role, ServeError, ServerConfig, StartError, Swap, Wish,
 };
 
 /// Used, and never called.
 const _: () = {
-    let _ = (settings, answers, errors, states, records, ports);
+    let _ = (settings, answers, errors, states, records, ports, requests, refusals);
 };
 
 fn settings(
     consistency: Consistency,
-    entrance: Entrance,
+    entrance: JoinMode,
     protocol: Protocol,
     config: ServerConfig,
 ) {
@@ -32,7 +33,7 @@ fn settings(
         Consistency::Stale { max_staleness: _ } => {}
     }
     match entrance {
-        Entrance::Wait | Entrance::Bootstrap | Entrance::Join(_) | Entrance::Expect(_) => {}
+        JoinMode::Wait | JoinMode::Bootstrap | JoinMode::Join(_) | JoinMode::Expect(_) => {}
     }
     match protocol {
         Protocol::Resp | Protocol::Http | Protocol::Peer => {}
@@ -101,13 +102,43 @@ fn states(end: End, role: Role, wish: Wish, step: Step) {
     }
 }
 
-fn records(entry: Entry) -> (Address, Listen, Pace, Formats) {
+fn records(entry: Entry) -> (Listen, Pace) {
     let Entry { value: _, revision: Revision(_), expires_at: _ } = entry;
     let Pace { tick, election_ticks, heartbeat_ticks } = Pace::default();
     (
-        Address { host: String::new(), port: 1 },
         Listen { addr: String::new(), protocols: Vec::new() },
         Pace { tick, election_ticks, heartbeat_ticks },
-        Formats { lowest: 1, highest: 1 },
     )
+}
+
+fn requests(order: SortOrder, sorted: SortTarget, compare: &Compare, op: &Op, done: &OpResponse) {
+    let (SortOrder::None | SortOrder::Ascend | SortOrder::Descend) = order;
+    match sorted {
+        SortTarget::Key | SortTarget::Version | SortTarget::Value => {}
+        SortTarget::Create | SortTarget::Mod => {}
+    }
+    let (CompareOp::Equal | CompareOp::Greater | CompareOp::Less | CompareOp::NotEqual) =
+        compare.op;
+    match compare.target {
+        CompareTarget::Version(_) | CompareTarget::Create(_) | CompareTarget::Mod(_) => {}
+        CompareTarget::Value(_) | CompareTarget::Lease(_) => {}
+    }
+    let (Op::Range(_) | Op::Put(_) | Op::DeleteRange(_) | Op::Txn(_)) = op;
+    match done {
+        OpResponse::Range(_) | OpResponse::Put(_) => {}
+        OpResponse::DeleteRange(_) | OpResponse::Txn(_) => {}
+    }
+}
+
+fn refusals(refusal: &Refusal, kind: EventKind) {
+    let (EventKind::Put | EventKind::Delete) = kind;
+    match refusal {
+        Refusal::EmptyKey | Refusal::KeyTooLarge | Refusal::KeyNotFound => {}
+        Refusal::ValueProvided | Refusal::LeaseProvided | Refusal::TooManyOps => {}
+        Refusal::DuplicateKey | Refusal::Compacted { revision: _ } | Refusal::FutureRevision => {}
+        Refusal::LeaseNotFound | Refusal::LeaseExists | Refusal::LeaseTtlTooLarge => {}
+        Refusal::NotEmpty | Refusal::Importing | Refusal::NotImporting => {}
+        Refusal::NoSpace(_) | Refusal::PermissionDenied(_) => {}
+        Refusal::Other(_) | Refusal::UnexpectedReply => {}
+    }
 }

@@ -15,7 +15,6 @@ mod watches;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use quorate::tls::{Connector, Secured};
 use quorate_env::Net;
 use quorate_env::real::{Executor, env};
 use quorate_etcd::messages::{
@@ -23,6 +22,7 @@ use quorate_etcd::messages::{
     WatchRequest, WatchResponse,
 };
 use quorate_etcd::{ALPN, Client, Method, Receiver, Sender, Status};
+use quorate_tls::{Connector, Secured};
 
 use crate::patience::LONG;
 

@@ -10,9 +10,9 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use quorate::Env;
-use quorate::tls::{Connector, Secured};
 use quorate_env::Stream;
 use quorate_env::real::{Executor, env};
+use quorate_tls::{Connector, Secured};
 use rustix::process::Signal;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::sync::mpsc;

@@ -19,7 +19,7 @@ impl Address {
     /// Parses `host:port`.
     ///
     /// ```
-    /// use quorate::address::Address;
+    /// use quorate_embed::address::Address;
     /// assert_eq!(Address::parse("[::1]:7400").unwrap().host, "::1");
     /// assert!(Address::parse("7400").unwrap_err().contains("HOST:PORT"));
     /// ```

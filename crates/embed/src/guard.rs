@@ -76,9 +76,6 @@ pub struct Exposure {
     pub protocols: Vec<Protocol>,
 }
 
-/// An alias of `Exposure`, kept for compatibility with version 0.1.0.
-pub use Exposure as Door;
-
 impl Exposure {
     /// Parses the address of `listen`. `place` is the setting name to show in error messages.
     ///

@@ -21,8 +21,6 @@ use std::sync::Arc;
 
 pub use executor::{Executor, run};
 pub use thread::{Thread, thread};
-/// The names of [`Thread`] and [`thread()`] in earlier releases.
-pub use thread::{Thread as Shard, thread as shard};
 
 use crate::Env;
 

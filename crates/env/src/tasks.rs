@@ -5,7 +5,6 @@ use std::future::Future;
 use std::io;
 use std::pin::Pin;
 use std::task::Waker;
-use std::time::Duration;
 
 use crate::usage::{CpuLoad, Usage};
 
@@ -54,11 +53,6 @@ pub trait Tasks: Send + Sync {
     /// again.
     fn wake_later(&self, waker: &Waker) {
         waker.wake_by_ref();
-    }
-    /// Does nothing. This method remains for compatibility with programs that implement it.
-    #[deprecated = "a node never calls it"]
-    fn nap(&self, time: Duration) {
-        let _ = time;
     }
     /// Creates a worker called `name`. In production, each worker is a thread.
     fn lane(&self, name: &str) -> Box<dyn Lane>;

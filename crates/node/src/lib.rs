@@ -18,7 +18,7 @@ mod driver;
 mod node;
 
 pub use clients::pubsub::root_hub::RootHub;
-pub use context::config::{Config, Entrance, JoinMode};
+pub use context::config::{Config, JoinMode};
 pub use context::identity::IdentityError;
 pub use context::start_error::StartError;
 pub use context::{cluster_settings, config, identity, live_settings};

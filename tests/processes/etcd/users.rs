@@ -4,13 +4,13 @@
 use std::io::Write as _;
 use std::path::Path;
 
-use quorate::tls::{Connector, Pair};
 use quorate_api::limits::ETCD_STRANGER_CALLS_MAX;
 use quorate_etcd::messages::{
     AuthenticateRequest, AuthenticateResponse, Done, Empty, LeaseGrantRequest, LeaseId,
     MemberListResponse, PutRequest,
 };
 use quorate_etcd::{Code, Method, Status};
+use quorate_tls::{Connector, Pair};
 
 use super::{
     Watch, assert_refused, connect, connect_with_tls, get, put, put_request, run, watcher,

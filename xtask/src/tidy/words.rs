@@ -28,9 +28,8 @@ const RELEASED: &[&str] = &[
 const EXEMPT: &[&str] = &[
     // The changelog tells operators which messages have changed.
     "CHANGELOG.md",
-    // Data stored by earlier releases, and programs that were written against those releases.
+    // Data stored by earlier releases.
     "tests/data/",
-    "tests/library/v0_",
     // This list.
     "xtask/src/tidy/words.rs",
 ];

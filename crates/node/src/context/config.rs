@@ -45,9 +45,6 @@ pub enum JoinMode {
     Expect(usize),
 }
 
-/// The name of [`JoinMode`] in earlier releases.
-pub use JoinMode as Entrance;
-
 /// The configuration of a node. Create it with [`Config::new`], because later versions may add
 /// fields.
 #[derive(Clone, Debug)]
