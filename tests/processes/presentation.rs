@@ -1,5 +1,4 @@
-//! Tests that an upgrade does not change what clients see. The binary under test represents earlier
-//! releases by supporting only their cluster formats.
+//! Tests the topology that Redis clients see, and the default that a cluster stores for it.
 
 use serde_json::Value;
 
@@ -9,11 +8,9 @@ use crate::patience::{LONG, until};
 use crate::{http, quorate};
 
 const SHARDED: &[&str] = &["--cluster-mode", "--shards", "3"];
-const FORMATS_OF_0_4: (&str, &str) = ("QUORATE_TEST_FORMATS", "1-4");
-const FORMATS_OF_0_5: (&str, &str) = ("QUORATE_TEST_FORMATS", "1-5");
-const CHART_OF_0_5: (&str, &str) = ("QUORATE_ALWAYS_PRIMARY", "true");
 /// The environment variables in the output of `helm template`.
-const CHART: &[(&str, &str)] = &[("QUORATE_INITIAL_ALWAYS_PRIMARY", "true"), CHART_OF_0_5];
+const CHART: &[(&str, &str)] = &[("QUORATE_INITIAL_ALWAYS_PRIMARY", "true")];
+const CHART_OF_0_6: &[(&str, &str)] = &[CHART[0], ("QUORATE_ALWAYS_PRIMARY", "true")];
 
 fn owned(variables: &[(&str, &str)]) -> Vec<(String, String)> {
     variables.iter().map(|&(name, value)| (name.to_owned(), value.to_owned())).collect()
@@ -56,31 +53,6 @@ fn expect(cluster: &Cluster, observe: fn(&Cluster, usize) -> bool, expected: boo
     }
 }
 
-/// Upgrades the cluster by a full restart, and then adds a node without variables. Calls `check`
-/// after each step, also while the last node is still down.
-fn upgrade(cluster: &mut Cluster, variables: &[(&str, &str)], check: impl Fn(&Cluster)) {
-    check(cluster);
-    cluster.kill(&[0, 1, 2]);
-    for nodes in [&[0, 1][..], &[2]] {
-        for &node in nodes {
-            cluster.recipe_mut(node).variables = owned(variables);
-            cluster.restart(node);
-        }
-        cluster.wait_until_ready();
-        check(cluster);
-    }
-    for node in 0..3 {
-        until("the format is raised", LONG, || match cluster.status(node)?.number("/format") {
-            6.. => Ok(()),
-            format => Err(format!("format {format}")),
-        });
-    }
-    check(cluster);
-    cluster.add(JoinMode::Join);
-    cluster.wait_for_voters(4);
-    check(cluster);
-}
-
 /// Returns the finding of `quorate doctor`, and checks that `/v1/doctor` agrees.
 fn doctor_finding(cluster: &Cluster, what: &str) -> Option<String> {
     let finding_in = |json: &str| {
@@ -102,66 +74,31 @@ fn doctor_finding(cluster: &Cluster, what: &str) -> Option<String> {
 }
 
 #[test]
-fn a_sharded_cluster_of_0_4_keeps_its_map_after_an_upgrade_and_a_restore() {
-    let mut cluster = start(SHARDED, &[FORMATS_OF_0_4]);
-    upgrade(&mut cluster, &[], |cluster| expect(cluster, has_one_master, false));
-    let log = cluster.log_text(0);
-    let mut root_lines = log.lines().filter(|line| !line.contains("shard="));
-    assert!(!root_lines.any(|line| line.contains("writes format 5")), "the map changed briefly");
-
+fn doctor_names_the_member_whose_cluster_map_differs() {
+    let mut cluster = start(SHARDED, &[("QUORATE_CLUSTER_DIRECT_ROUTING", "true")]);
+    expect(&cluster, has_one_master, false);
     assert_eq!(doctor_finding(&cluster, "cluster-direct-routing"), None);
-    restart(&mut cluster, 1, &[("QUORATE_CLUSTER_DIRECT_ROUTING", "false")]);
-    until("the explicit setting wins", LONG, || {
+    restart(&mut cluster, 1, &[]);
+    until("the member reports one master", LONG, || {
         has_one_master(&cluster, 1).then_some(()).ok_or("several masters".to_owned())
     });
     let found = doctor_finding(&cluster, "cluster-direct-routing").unwrap();
     assert!(found.ends_with("but disabled on n2"), "{found}");
-
-    let path = |name| cluster.dir().join(name).to_str().unwrap().to_owned();
-    let (file, data) = (path("backup"), path("restored"));
-    quorate::done(&["backup", "create", &file, "--addr", cluster.addr(0)]);
-    quorate::done(&[
-        "backup",
-        "restore",
-        &file,
-        "--data-dir",
-        &data,
-        "--id",
-        "n1",
-        "--engine",
-        "memory",
-    ]);
-    let mut restored = Cluster::empty(&["--cluster-mode", "--engine", "memory"]);
-    restored.add_as(JoinMode::Wait, |recipe| recipe.data_dir = data.into());
-    restored.wait_until_ready();
-    assert!(restored.ask::<String>(0, &["INFO", "raft"]).contains("direct_routing:1"));
-}
-
-#[test]
-fn a_sharded_cluster_of_0_5_keeps_one_master() {
-    let mut cluster = start(SHARDED, &[FORMATS_OF_0_5]);
-    upgrade(&mut cluster, &[], |cluster| expect(cluster, has_one_master, true));
 }
 
 #[test]
 fn the_chart_does_not_enable_always_primary_in_an_existing_cluster() {
-    for before in [&[FORMATS_OF_0_4][..], &[]] {
-        let mut cluster = start(&[], before);
-        upgrade(&mut cluster, CHART, |cluster| expect(cluster, is_always_primary, false));
-    }
+    let mut cluster = start(&[], &[]);
+    restart(&mut cluster, 0, CHART);
+    restart(&mut cluster, 1, CHART_OF_0_6);
+    expect(&cluster, is_always_primary, false);
 }
 
 #[test]
-fn always_primary_stays_enabled_if_the_image_is_upgraded_before_the_chart() {
-    let mut cluster = start(&[], &[CHART_OF_0_5]);
-    restart(&mut cluster, 1, CHART);
+fn a_cluster_keeps_its_stored_always_primary_unless_a_flag_disables_it() {
+    let mut cluster = start(&[], CHART);
+    restart(&mut cluster, 0, &[]);
     expect(&cluster, is_always_primary, true);
-}
-
-#[test]
-fn a_cluster_from_the_chart_of_0_5_keeps_always_primary_unless_a_flag_disables_it() {
-    let mut cluster = start(&[], &[FORMATS_OF_0_5, CHART_OF_0_5]);
-    upgrade(&mut cluster, CHART, |cluster| expect(cluster, is_always_primary, true));
     let listed = quorate::done(&["config", "get", "always-primary", "--addr", cluster.addr(0)]);
     let words = Vec::from_iter(listed.split_whitespace()).join(" ");
     assert!(words.contains("always-primary restart all true the cluster"), "{listed}");

@@ -10,7 +10,6 @@ pub(crate) mod internal;
 pub(crate) mod joining;
 mod keeper;
 pub(crate) mod logging;
-pub(crate) mod memory;
 pub(crate) mod notify;
 pub(crate) mod open_files;
 mod password_change;
@@ -168,7 +167,7 @@ pub(crate) fn layers(
     variable: impl Fn(&str) -> Option<std::ffi::OsString>,
 ) -> Result<Layers, Failure> {
     let mut env = Layer::of_env(SERVE, &variable)?;
-    // The Helm chart sets both variables, because an image of version 0.5.0 knows only the second.
+    // The Helm chart of 0.6.0 sets both variables.
     let is_on = |name| env.get(name).map(crate::settings::layers::truth) == Some(Ok(true));
     if is_on("initial-always-primary") && is_on("always-primary") {
         env.remove("always-primary");

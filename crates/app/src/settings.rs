@@ -30,6 +30,7 @@ use quorate_api::duration::{self, MILLISECOND, SECOND};
 use quorate_api::limits::{TXN_OPS_MAX, TXN_OPS_RAISED_MAX};
 use quorate_api::{Consistency, EvictionPolicy, size};
 use quorate_backup::Plan;
+use quorate_env::real::memory;
 use quorate_node::live_settings;
 use quorate_node::shards::NodeShardingRole;
 use tracing_subscriber::EnvFilter;
@@ -37,7 +38,6 @@ use tracing_subscriber::EnvFilter;
 use crate::commands::backup;
 use crate::failure::Failure;
 use crate::serve::logging::{Format, Logging};
-use crate::serve::memory;
 use crate::settings::layers::{Layers, items, truth};
 use crate::settings::listeners::Addresses;
 
@@ -211,7 +211,6 @@ fn for_clients(layers: &Layers, server: &mut ServerConfig) -> Result<(), Failure
     server.node.always_primary = layers.is_on("always-primary")?;
     server.node.inherits_always_primary = layers.get("always-primary").is_none();
     server.node.initial_always_primary = layers.is_on("initial-always-primary")?;
-    server.node.inherits_direct_routing = layers.get("cluster-direct-routing").is_none();
     server.node.cluster_mode = layers.is_on("cluster-mode")?;
     server.node.cluster_direct_routing = layers.is_on("cluster-direct-routing")?;
     if let Some(name) = layers.parse("master-name", id)? {

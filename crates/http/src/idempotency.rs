@@ -34,8 +34,7 @@ pub(crate) fn of(headers: &HeaderMap) -> Result<Option<Idempotency>, Problem> {
 }
 
 /// Scopes an idempotency key to its user, so that no user can receive another's response or block
-/// another's write. The keys of `default` are unchanged, because nodes of version 0.1.0 must
-/// recognise them.
+/// another's write. The keys of `default` are unchanged, because they are stored in that form.
 pub(crate) fn of_user(key: Idempotency, user: &[u8]) -> Idempotency {
     if user == DEFAULT_USER {
         return key;

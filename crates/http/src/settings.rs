@@ -34,8 +34,7 @@ pub struct Setting {
     pub change: Change,
     /// True if the value is expected to differ between members, as names and addresses do.
     pub per_node: bool,
-    /// What the setting does. Empty in replies from releases up to 0.4.0.
-    #[serde(default)]
+    /// What the setting does.
     pub description: String,
 }
 
@@ -61,8 +60,8 @@ pub struct Settings {
     pub settings: Vec<Setting>,
     /// Why a change could not be stored, or why a cluster-wide value does not apply to this node.
     pub warning: Option<String>,
-    /// A version that is higher than that of every cluster-wide change known to this node. Releases
-    /// up to 0.4.0 and nodes outside a cluster have none, and accept only changes for themselves.
+    /// A version that is higher than that of every cluster-wide change known to this node. A node
+    /// outside a cluster has none, and accepts only changes for itself.
     pub next_version: Option<u64>,
 }
 

@@ -17,7 +17,7 @@ import { Component, html } from "./view.js";
  * @property {string | null} after_restart
  * @property {"node" | "cluster" | "sighup" | "restart"} change
  * @property {boolean} per_node
- * @property {string} [description] Missing in releases up to 0.4.0.
+ * @property {string} description
  *
  * @typedef {{id: string, value: Setting[] | null, error: Error | null}} Answer
  * @typedef {Setting & {ids: string[]}} Group Members that agree in all about a setting.
@@ -117,7 +117,7 @@ async function change(ids, name, value, force) {
   const checks = await post(() => "&check=true");
   const refusal = checks.find((it) => isProblem(it.error, "refused"));
   if (refusal) throw new Error(`Nothing was changed. ${refusal.id}: ${refusal.error?.message}`);
-  // The version makes the change cluster-wide. Members of release 0.4.0 reject that parameter.
+  // The version makes the change cluster-wide. A node outside a cluster rejects that parameter.
   const versions = new Map(checks.map((it) => [it.id, it.value?.next_version ?? 0]));
   const version = Math.max(...versions.values());
   const changes = await post((id) => (versions.get(id) ? `&version=${version}` : ""));

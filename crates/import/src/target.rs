@@ -128,7 +128,7 @@ impl Target {
         self.retry(|connection| connection.info(section))
     }
 
-    /// Returns the cache list, or `None` if the node does not report it, like version 0.5.0.
+    /// Returns the cache list, or `None` if the node refuses to report it.
     pub(crate) fn caches(&mut self) -> Outcome<Option<Vec<Prefix>>> {
         let prefix = |pair: &Value| match items(pair) {
             [Value::Int(db), Value::Bulk(bytes)] => {

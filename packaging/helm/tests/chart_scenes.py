@@ -274,7 +274,7 @@ def bootstrap(release: Release) -> None:
 
 
 def earlier_cluster(release: Release) -> None:
-    """a cluster that was installed without always-primary does not get that mode, or settings that its image rejects"""
+    """a cluster that is already running gets no permit for a new cluster"""
     labels = {"app": "earlier"}
     pod = {"metadata": {"labels": labels}, "spec": {"containers": [{"name": "quorate", "image": "localhost/quorate"}]}}
     stateful_sets = STATEFUL_SET.removesuffix(f"/{NAME}")
@@ -282,7 +282,7 @@ def earlier_cluster(release: Release) -> None:
     def is_enabled() -> bool:
         values = "--set=image=localhost/quorate,existingSecret=earlier,fullnameOverride=earlier"
         rendered = release.api.helm("install", "earlier", CHART, values, "--dry-run=server", "--take-ownership")
-        [is_new] = {text in rendered for text in ("QUORATE_ALWAYS_PRIMARY", "bootstrap-needs-permit", "kind: Job")}
+        [is_new] = {text in rendered for text in ("bootstrap-needs-permit", "kind: Job")}
         return is_new
 
     assert is_enabled()

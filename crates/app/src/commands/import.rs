@@ -17,6 +17,7 @@ use quorate_client::halt::Halt;
 use quorate_client::progress::say;
 use quorate_client::redis::connection::Endpoint;
 use quorate_env::mux::Protocol;
+use quorate_env::real::memory;
 use quorate_import::{Mapping, Options, Selection, SourceLocation, UserOptions};
 
 pub(crate) use self::backup::coverage as backup_coverage;
@@ -26,7 +27,6 @@ use crate::confirmation::Confirmation;
 use crate::failure::Failure;
 use crate::flags::IMPORT;
 use crate::output::{self, Output};
-use crate::serve::memory;
 use crate::settings::layers::{Layer, Layers, Source, items};
 use crate::settings::{path, secret, tool};
 use crate::stop::{self, Stop};

@@ -3,11 +3,11 @@
 use std::net::{Ipv4Addr, TcpListener};
 use std::path::{Path, PathBuf};
 
+use quorate_env::real::memory;
 use quorate_env::{Env, Listener};
 
 use crate::commands::inspect;
 use crate::failure::Failure;
-use crate::serve::memory;
 use crate::settings::layers::Layers;
 use crate::settings::{self, path};
 

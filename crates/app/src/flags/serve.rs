@@ -492,8 +492,8 @@ const BEHAVIOUR: Family = Family {
         ),
         Flag::switch(
             "initial-always-primary",
-            "Store --always-primary as the cluster's default when the cluster is created, or \
-             upgraded from version 0.5.0. Other existing clusters are unaffected. As an \
+            "Store --always-primary as the cluster's default when the cluster is created. \
+             Existing clusters are unaffected. As an \
              environment variable, this setting supersedes QUORATE_ALWAYS_PRIMARY=true.",
         ),
         Flag::switch(
@@ -506,8 +506,7 @@ const BEHAVIOUR: Family = Family {
             "cluster-direct-routing",
             "With --cluster-mode and shards, report the leader of each shard as a master. Cluster \
              clients then spread their load over the nodes, but a client that scans every master \
-             sees each key several times. Set this flag on all members. The default is true only \
-             for a sharded cluster that was upgraded directly from version 0.4.0.",
+             sees each key several times. Set this flag on all members.",
         ),
         Flag::value(
             "max-txn-ops",

@@ -11,6 +11,7 @@ use std::process::Command;
 
 use quorate::ServerConfig;
 use quorate_api::{EvictionPolicy, Status};
+use quorate_env::real::memory;
 use quorate_import::{Options, Report, Selection, SourceLocation};
 
 use super::data_files::{at, sync_dir};
@@ -19,7 +20,6 @@ use super::memory_fit::{self, MemoryFit};
 use super::translation::RedisConfig;
 use crate::commands::import::temporary_node::TemporaryNode;
 use crate::failure::Failure;
-use crate::serve::memory;
 use crate::stop::{self, Stop};
 
 /// How an import reports that it has reached the memory limit.

@@ -13,7 +13,7 @@ use std::io;
 use std::os::unix::process::CommandExt as _;
 use std::process::Command;
 
-use crate::serve::memory;
+use quorate_env::real::memory;
 
 const OPTIONS: &str = "_RJEM_MALLOC_CONF";
 /// The jemalloc options used on every host. A background thread releases free pages, even while the

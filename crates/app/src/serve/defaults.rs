@@ -5,10 +5,10 @@ use std::path::Path;
 use quorate::address::Address;
 use quorate::guard::check_name;
 use quorate_api::size;
+use quorate_env::real::memory;
 use quorate_offline::inspect;
 
 use crate::flags::SERVE;
-use crate::serve::memory;
 use crate::settings::layers::{Layer, Layers, Source};
 use crate::settings::path;
 
@@ -31,12 +31,8 @@ pub(crate) fn below(given: &Layers, strange: &[String]) -> Vec<Layer> {
     defaults.put("id", host_name());
     let dir = given.get("data-dir").map(|given| given.text).or(defaults.get("data-dir"));
     let dir = dir.unwrap_or_default().to_owned();
-    let ignores_high = path::resolve(&dir)
-        .is_ok_and(|dir| Path::new(&dir).join(memory::IGNORES_HIGH_FILE).exists());
-    let limit =
-        if ignores_high { memory::earlier_default_limit() } else { memory::default_limit() };
     // Round down to whole megabytes, for readability.
-    defaults.put("max-memory", size::show(limit >> 20 << 20));
+    defaults.put("max-memory", size::show(memory::default_limit() >> 20 << 20));
     // If something is wrong with the directory, opening it will report that.
     let owner = path::resolve(&dir)
         .ok()

@@ -2,7 +2,6 @@
 //! values from other members, and reloads the configuration on SIGHUP. The task handles one event
 //! at a time, and delegates file I/O to other threads.
 
-mod earlier_default;
 mod listing;
 mod running;
 mod sharing;
@@ -190,12 +189,6 @@ impl Keeper {
                 tracing::warn!("`quorate config set {name} {value}` no longer counts: {why}");
                 keeper.sources.stored = keeper.sources.stored.with(&name, None, &keeper.started);
             }
-        }
-        if let Err(why) = keeper.keep_earlier_memory_default() {
-            tracing::warn!(
-                "can't keep the default max-memory of the previous version, which ignored \
-                 memory.high: {why}; set max-memory explicitly"
-            );
         }
         keeper.publish();
         async move {

@@ -1,5 +1,4 @@
-//! Interprets the setting `http-host`. Releases up to 0.4.0 started with any value, so an entry
-//! that is not a host name causes a warning instead of an error.
+//! Interprets the setting `http-host`. An entry that is not a host name is ignored with a warning.
 
 use std::net::IpAddr;
 

@@ -10,13 +10,13 @@ use quorate_api::settings::{
 };
 use quorate_api::size;
 use quorate_backup::Plan;
+use quorate_env::real::memory;
 use tracing_subscriber::EnvFilter;
 
 use crate::commands::backup;
 use crate::failure::Failure;
 use crate::flags::SERVE;
 use crate::flags::table::ValueKind;
-use crate::serve::memory;
 use crate::settings::layers::{Layers, Source, truth};
 use crate::settings::{self, MB};
 

@@ -10,6 +10,7 @@ use std::io::{self, Write as _};
 use std::path::Path;
 
 use quorate_api::size;
+use quorate_env::real::memory;
 use quorate_http::settings::Change;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -17,7 +18,6 @@ use serde::{Deserialize, Serialize};
 use crate::commands::backup::plan;
 use crate::failure::Failure;
 use crate::flags::SERVE;
-use crate::serve::memory;
 use crate::settings::layers::{Layer, Layers, Source};
 use crate::settings::live::{self, Effect};
 

@@ -110,8 +110,7 @@ pub struct Member {
     pub replaces: Option<u64>,
     /// The member's zone.
     pub zone: Option<String>,
-    /// True if the member policy keeps this learner in reserve. Missing before version 0.4.0.
-    #[serde(default)]
+    /// True if the member policy keeps this learner in reserve.
     pub spare: bool,
 }
 

@@ -77,7 +77,7 @@ pub(super) struct Row {
     pub(super) requests: u64,
     pub(super) writes: u64,
     pub(super) clients: Vec<ClientInfo>,
-    /// Only a coordinator of version 0.5.0 reads this field.
+    /// Unused, but a coordinator of 0.6.0 requires this field.
     pub(super) has_scripts: bool,
     /// True if a request needs all keys under the label in one shard, like KEYS in a script.
     pub(super) is_searched: bool,

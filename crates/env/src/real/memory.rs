@@ -12,18 +12,13 @@ pub fn default_limit() -> u64 {
     available(Path::new("/")).map_or(FALLBACK_BYTES, |bytes| bytes / 4 * 3)
 }
 
-/// The default memory limit before version 0.5.0.
-pub fn earlier_default_limit() -> u64 {
-    lowest_limit(Path::new("/"), &["memory.max"]).map_or(FALLBACK_BYTES, |bytes| bytes / 4 * 3)
-}
-
 /// Returns `percent` of the available memory, or `None` if the memory size is unknown.
 pub fn share(percent: u64) -> Option<u64> {
     available(Path::new("/")).map(|bytes| bytes.saturating_mul(percent) / 100)
 }
 
 /// The memory above which the kernel kills this process. An explicit setting may exceed
-/// `memory.high`, as earlier releases allowed.
+/// `memory.high`, which only throttles the process.
 pub fn in_all() -> u64 {
     lowest_limit(Path::new("/"), &["memory.max"]).unwrap_or(FALLBACK_BYTES)
 }

@@ -92,10 +92,7 @@ pub struct Config {
     pub always_primary: bool,
     /// Whether the value stored in the cluster applies if `always_primary` is false.
     pub inherits_always_primary: bool,
-    /// Whether the value stored in the cluster applies if `cluster_direct_routing` is false.
-    pub inherits_direct_routing: bool,
-    /// The value of `always_primary` to store in a cluster that is new, or upgraded from version
-    /// 0.5.0.
+    /// The value of `always_primary` to store in a cluster that has none yet.
     pub initial_always_primary: bool,
     /// The cluster format versions that this node supports. Only tests change this.
     pub formats: Formats,
@@ -306,7 +303,6 @@ impl Config {
             cluster_direct_routing: false,
             always_primary: false,
             inherits_always_primary: true,
-            inherits_direct_routing: true,
             initial_always_primary: false,
             formats: FORMATS,
             version: env!("CARGO_PKG_VERSION"),

@@ -17,12 +17,11 @@ pub(crate) const RECORD: &[u8] = b"presentation";
 pub struct AdvertisedTopologySettings {
     /// True if followers report themselves as primaries.
     pub is_always_primary: bool,
-    /// True if Redis Cluster clients see the leaders of the shards as masters.
+    /// True if Redis Cluster clients see the leaders of the shards as masters. Nodes ignore the
+    /// stored value.
     pub has_direct_routing: bool,
-    /// True if the leader had `always-primary` enabled explicitly when it stored the record.
-    ///
-    /// That is the case if a new image runs with the Helm chart of 0.5.0. When a later chart
-    /// replaces the setting with `initial-always-primary`, the mode must stay on.
+    /// True if a leader of 0.6.0 had `always-primary` enabled explicitly when it stored the record.
+    /// `initial-always-primary` then keeps the mode on.
     pub had_explicit_always_primary: bool,
 }
 

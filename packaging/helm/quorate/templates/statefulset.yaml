@@ -99,17 +99,10 @@
             - {{ printf "--%s=%s" $flag (ternary $value (toJson $value) (kindIs "string" $value)) | quote }}
             {{- end }}
           env:
-            {{- /* Version 0.5.0 stores no mode, so only its StatefulSet shows that `helm upgrade` has left the mode off. */}}
-            {{- $running := lookup "apps/v1" "StatefulSet" .Release.Namespace (include "quorate.name" .) }}
-            {{- if or (not $running) (contains "QUORATE_ALWAYS_PRIMARY" (toJson $running.spec)) }}
-            # The Service sends a client to any pod. Unlike a flag, a variable is ignored by older images, and `settings` can override it.
+            # The Service sends a client to any pod. Unlike a flag, a variable can be overridden by `settings`.
             # An existing cluster keeps its mode, because its clients may depend on replicas.
             - name: QUORATE_INITIAL_ALWAYS_PRIMARY
               value: "true"
-            # Only for images of version 0.5.0. In later versions, the variable above supersedes this one.
-            - name: QUORATE_ALWAYS_PRIMARY
-              value: "true"
-            {{- end }}
             - name: POD_NAME
               valueFrom:
                 fieldRef:

@@ -100,15 +100,11 @@ impl Keeper {
         all
     }
 
-    /// Replaces the default of each switch that the cluster has enabled for this node.
+    /// Replaces the default of `always-primary` if the cluster has enabled that mode.
     fn show_inherited(&self, settings: &mut [Setting]) {
         let status = self.running.node.status();
         for setting in settings {
-            let is_enabled = match setting.name.as_str() {
-                "always-primary" => status.is_always_primary,
-                "cluster-direct-routing" => status.has_direct_routing,
-                _ => false,
-            };
+            let is_enabled = setting.name == "always-primary" && status.is_always_primary;
             if is_enabled && self.started.get(&setting.name).is_none() {
                 setting.value = true.to_string();
                 "the cluster".clone_into(&mut setting.source);

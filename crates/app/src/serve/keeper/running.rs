@@ -9,11 +9,11 @@ use quorate_api::settings::{MAX_CONNECTIONS, MAX_MEMORY};
 use quorate_api::status::Role;
 use quorate_api::{Api, size};
 use quorate_backup::{Plan, Schedules};
+use quorate_env::real::memory;
 use quorate_node::Node;
 
 use crate::flags::SERVE;
 use crate::serve::logging::Refilter;
-use crate::serve::memory;
 use crate::settings::live::{self, Effect};
 
 /// A running node.

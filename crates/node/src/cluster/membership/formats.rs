@@ -11,7 +11,7 @@ use quorate_replica::members::ConfChangeMetadata;
 use quorate_replica::presentation::PRESENTATION_FORMAT;
 
 use crate::context::local::LocalNode;
-use crate::context::presentation::{self, ONE_MASTER_FORMAT};
+use crate::context::presentation;
 
 /// The cluster format versions that each member has advertised in its handshake.
 #[derive(Debug, Default)]
@@ -36,15 +36,13 @@ impl MemberFormats {
         local: &LocalNode,
         replica: &Replica,
     ) -> Option<ConfigurationChange> {
-        // Format 5 changes the Redis Cluster slot map that clients see, unless the topology
-        // settings are stored. The entry that stores these settings therefore also raises the
-        // format, and upgrades format 4 directly to format 6.
+        let next = replica.format() + 1;
+        // The entry that stores the topology settings also raises the format.
         let needs_presentation = !local.is_shard()
             && replica.catalog().presentation().is_none()
-            && replica.format() + 1 >= ONE_MASTER_FORMAT;
-        let next = replica.format() + 1;
+            && next >= PRESENTATION_FORMAT;
         let note = if needs_presentation && self.all_support(local, replica, PRESENTATION_FORMAT) {
-            ConfChangeMetadata::Presentation(presentation::of_cluster(&local.config, replica))
+            ConfChangeMetadata::Presentation(presentation::initial(&local.config))
         } else if self.all_support(local, replica, next) {
             ConfChangeMetadata::Format(next)
         } else {
