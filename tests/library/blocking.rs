@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use quorate::{Builder, Bytes, MemberPolicy, Put, Reply, Transaction};
+use quorate::{Builder, Bytes, Error, ErrorKind, MemberPolicy, Put, Reply, Transaction};
 
-use crate::Outcome;
+use crate::{Outcome, free_port};
 
 #[test]
 fn blocking_calls_do_the_same() -> Outcome {

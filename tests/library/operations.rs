@@ -34,7 +34,7 @@ where
 #[test]
 fn the_builder_takes_every_setting() -> Outcome {
     let (folder, ports) = (tempfile::tempdir()?, [free_port(), free_port(), free_port()]);
-    quorate::blocking::run(async {
+    run(async {
         assert_eq!(Engine::default(), Engine::Memory);
         assert_eq!(Engine::disk(), Engine::Disk { cache_bytes: 256 << 20 });
         let dir = folder.path().join("durable");
