@@ -80,7 +80,7 @@ fn a_cluster_and_its_clone_delete_nothing_until_the_operator_has_separated_them(
     assert!(names(dir.path()).is_superset(&files), "{files:?}: {:?}", names(dir.path()));
 
     let target = text(&clone.dir().join("restored"));
-    let restore = ["backup", "restore", &place, "--data-dir", &target];
+    let restore = ["backup", "restore", &place, "--data-dir", &target, "--id", "n1"];
     for point in [&[][..], &["--until", "1s"]] {
         let said = crate::quorate::refused(&[&restore[..], point].concat());
         assert!(said.contains("another cluster with the same ID"), "{said}");
