@@ -125,8 +125,8 @@ fn the_version_includes_its_commit_and_differs_from_a_release() {
     assert_eq!(number, env!("CARGO_PKG_VERSION"));
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
     let recordings = std::fs::read_to_string(root.join("tests/release/recordings.jsonl")).unwrap();
-    let releases: Vec<String> = serde_json::from_str(recordings.lines().next().unwrap()).unwrap();
-    assert!(!releases.iter().any(|release| release == number), "{number} is released");
+    let release: String = serde_json::from_str(recordings.lines().next().unwrap()).unwrap();
+    assert_ne!(release, number, "this version is released");
     // Sources without git have no commit.
     let known = Command::new("git").args(["--git-dir=.git", "rev-parse", "HEAD"]).output();
     if known.is_ok_and(|known| known.status.success()) {

@@ -1,23 +1,13 @@
-"""Reads and writes recordings.jsonl, which stores each distinct response once for all releases.
+"""Reads and writes recordings.jsonl, which stores the responses of the latest release.
 
-The first line lists the releases, oldest first. Every other line is one record, `[PATH, FIRST, LAST, VALUE]`: the releases from FIRST to LAST
-have VALUE at PATH in their recording. LAST is null if the newest release still has the value, so a new release leaves unchanged lines alone."""
+The first line is the release's version. Every other line is one response, `[PATH, VALUE]`, so that a new release leaves unchanged lines alone."""
 
 import json
 import os
 from collections.abc import Iterator
-from typing import Any, NamedTuple
+from typing import Any
 
 FILE = os.path.join(os.path.dirname(os.path.abspath(__file__)), "recordings.jsonl")
-# The responses of each release, by version and then by part.
-Recordings = dict[str, dict[str, Any]]
-
-
-class Record(NamedTuple):
-    path: tuple[str, ...]
-    first: str
-    last: str | None
-    value: Any
 
 
 def flatten(value: Any, path: tuple[str, ...] = ()) -> Iterator[tuple[tuple[str, ...], Any]]:
@@ -30,37 +20,20 @@ def flatten(value: Any, path: tuple[str, ...] = ()) -> Iterator[tuple[tuple[str,
         yield path, value
 
 
-def load() -> Recordings:
+def load() -> tuple[str, dict[str, Any]]:
+    """Returns the version, and its responses by part."""
     with open(FILE, encoding="utf-8") as file:
-        versions, *records = map(json.loads, file)
-    recordings: Recordings = {version: {} for version in versions}
-    for path, first, last, value in records:
-        for version in versions[versions.index(first):versions.index(last or versions[-1]) + 1]:
-            parent = recordings[version]
-            for name in path[:-1]:
-                parent = parent.setdefault(name, {})
-            if path[-1] in parent:
-                raise ValueError(f"{FILE} has two values of {path} for {version}: restore the file from git")
-            parent[path[-1]] = value
-    return recordings
+        version, *records = map(json.loads, file)
+    recording: dict[str, Any] = {}
+    for path, value in records:
+        parent = recording
+        for name in path[:-1]:
+            parent = parent.setdefault(name, {})
+        parent[path[-1]] = value
+    return version, recording
 
 
-def save(recordings: Recordings) -> None:
-    histories: dict[tuple[str, ...], list[Record]] = {}
-    previous_version = None
-    for version, recording in recordings.items():
-        for path, value in flatten(recording):
-            history = histories.setdefault(path, [])
-            # Compare the JSON texts, because Python considers 1, 1.0 and True equal.
-            if history and history[-1].last == previous_version and json.dumps(history[-1].value) == json.dumps(value):
-                history[-1] = history[-1]._replace(last=version)
-            else:
-                history.append(Record(path, version, version, value))
-        previous_version = version
-    versions = list(recordings)
+def save(version: str, recording: dict[str, Any]) -> None:
     with open(FILE, "w", encoding="utf-8") as file:
-        print(json.dumps(versions), file=file)
-        for path in sorted(histories):
-            for record in histories[path]:
-                last = None if record.last == versions[-1] else record.last
-                print(json.dumps(record._replace(last=last), ensure_ascii=False), file=file)
+        for line in [version, *sorted(flatten(recording), key=lambda record: record[0])]:
+            print(json.dumps(line, ensure_ascii=False), file=file)
