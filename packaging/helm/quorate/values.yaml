@@ -20,7 +20,7 @@ updateStrategy: RollingUpdate
 
 # Whether the first installation creates a cluster. Afterwards, pods with empty volumes only join that cluster.
 bootstrap: true
-# Only for `helm template` or Argo CD, which cannot recognize the first installation: set this to create a cluster, and remove it once the pods are ready.
+# Only for `helm template`, Argo CD, or a subchart that `helm upgrade` adds: set this to create a cluster, and remove it once the pods are ready.
 newCluster: false
 
 # Maps pod names to member names. By default, a member is named after its pod.

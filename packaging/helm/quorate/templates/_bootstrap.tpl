@@ -40,7 +40,7 @@ for example because of a wrong image.
 {{- $running := lookup "apps/v1" "StatefulSet" .Release.Namespace $name -}}
 {{- if not (include "quorate.mayBootstrap" .) -}}
 {{- else if not $running -}}
-{{- if and .Release.IsInstall (not (include "quorate.hasVolumes" .)) }}true{{ end -}}
+{{- if and (or .Release.IsInstall .Values.newCluster) (not (include "quorate.hasVolumes" .)) }}true{{ end -}}
 {{- else if not (dig "status" "readyReplicas" 0 $running) -}}
 {{- range dig "items" list (lookup "v1" "Pod" .Release.Namespace "") -}}
 {{- $isOfJob := hasPrefix (printf "%s-init-" $name) (dig "metadata" "labels" "batch.kubernetes.io/job-name" "" .) -}}
