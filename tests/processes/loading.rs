@@ -8,6 +8,7 @@ use crate::cluster::{Cluster, ENGINES};
 use crate::http;
 use crate::patience::{LONG, check_time, until};
 use crate::strace;
+use crate::users::nodes::wait_until_serving;
 
 /// A command prefix that delays every file read from startup on, to simulate loading a large data
 /// set.
@@ -69,4 +70,34 @@ fn is_told_at_a_restart(cluster: &mut Cluster) -> bool {
     let length: usize = command(&["STRLEN", "k19"]).query(&mut early).unwrap();
     assert_eq!(length, 10_000);
     told > 0
+}
+
+#[test]
+fn a_follower_serves_no_stranger_before_it_has_replayed_the_stored_password() {
+    if !strace::is_permitted() {
+        return;
+    }
+    let mut cluster = Cluster::with_flags(3, ENGINES[0]);
+    let (leader, follower) = (cluster.leader(), cluster.followers()[0]);
+    for n in 0..12 {
+        cluster.tell(leader, &["SET", &format!("k{n}"), &"v".repeat(1 << 20)]);
+    }
+    cluster.tell(leader, &["ACL", "SETUSER", "default", ">stored"]);
+    wait_until_serving(&cluster, follower, "stored");
+    assert!(cluster.terminate(follower).success());
+    cluster.recipe_mut(follower).wrapper = SLOWLY.map(str::to_owned).to_vec();
+    cluster.restart(follower);
+
+    let addr = cluster.addr(follower);
+    let error_of = |request: &[&[&str]]| -> Result<String, String> {
+        let mut link = connect(addr).map_err(|error| error.to_string())?;
+        let results = Vec::from_iter(request.iter().map(|words| command(words).exec(&mut link)));
+        Ok(results.last().unwrap().as_ref().expect_err("a stranger was served").to_string())
+    };
+    for request in [&[&["READONLY"][..], &["STRLEN", "k0"]][..], &[&["CLIENT", "LIST"]]] {
+        until("the follower requires the password", LONG, || {
+            let error = error_of(request)?;
+            if error.contains("NOAUTH") { Ok(()) } else { Err(error) }
+        });
+    }
 }

@@ -254,9 +254,7 @@ fn complete_config(
     password: Option<&str>,
 ) -> Result<Passwords, ServeError> {
     find_addrs(node, bound);
-    let for_nodes = Passwords::default();
-    // The users that the node has yet to load may require a password.
-    for_nodes.set(Some(Vec::from_iter(password.map(|password| digest(password.as_bytes())))));
+    let for_nodes = Passwords::loading(password.map(|password| digest(password.as_bytes())));
     node.secret = encrypting(env, node.secret.clone())?.or_passwords(for_nodes.clone());
     // Create a new buffer pool and new load statistics. Otherwise, nodes whose configurations were
     // cloned from one value would share them.
@@ -577,7 +575,7 @@ fn start_record(config: &Config) -> Record {
 
 /// Sets the configured password on the node, and publishes the node's ACL users now and after every
 /// change: on the channel `shown` for the protocol servers, and in `for_nodes` for the handshakes.
-/// The handshakes follow only once the node has loaded its users, for which the returned task waits.
+/// The handshakes follow only once the node has loaded its users, which the returned task awaits.
 fn show_users(
     env: &Env,
     node: &Node,

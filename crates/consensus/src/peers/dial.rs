@@ -121,13 +121,16 @@ async fn dial_one(
     addr: &str,
     hello: &Hello,
 ) -> Result<DialledConnection, DialError> {
-    let mut first_failure = None;
+    let (mut first_failure, was_loading) = (None, secret.is_loading());
     for credential in Credential::for_dialler(secret, hello) {
         let stream = env.net.connect(addr).await?;
         match shake(env, secret, &credential, stream, hello).await {
             Err(DialError::Stranger(why)) => drop(first_failure.get_or_insert(why)),
             result => return result,
         }
+    }
+    if was_loading {
+        return Err(io::Error::other("this node is still loading its data").into());
     }
     Err(DialError::Stranger(first_failure.unwrap_or_else(|| UNKNOWN_DIALLER.to_owned())))
 }

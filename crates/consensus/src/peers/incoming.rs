@@ -18,7 +18,7 @@ use super::frame::{Deframer, TURN_BYTES_MAX};
 use super::inbox::TrafficKind;
 use super::node_info::NodeInfo;
 use super::nonce::Nonce;
-use super::passwords::{Credential, Passwords, UNKNOWN_DIALLER};
+use super::passwords::{Credential, LOADING, Passwords, UNKNOWN_DIALLER};
 use super::secret::{ACCEPTOR, DIALLER};
 use super::{
     ConnectionPurpose, FrameKind, HandshakeAcceptance, Hello, Inbox, LinkKind, PeerAdmissionPolicy,
@@ -108,7 +108,8 @@ async fn shake(
     };
     let Some(credential) = &Credential::for_acceptor(secret, admission, (&hello, &nonce)) else {
         tracing::debug!(addr = %stream.peer_addr(), "refused a node that lacks the password");
-        return refuse_hello(stream, UNKNOWN_DIALLER).await.map(|()| None);
+        let reason = if secret.is_loading() { LOADING } else { UNKNOWN_DIALLER };
+        return refuse_hello(stream, reason).await.map(|()| None);
     };
     credential.mask(&nonce, [&mut hello.info.instance, &mut hello.to_instance]);
     let is_old = !nonce.announces(credential.key(secret));

@@ -21,6 +21,9 @@ pub(super) const UNKNOWN_DIALLER: &str = "the peer admits only nodes that know i
 pub(super) const UNKNOWN_ACCEPTOR: &str = "the peer does not know this node's password: give both \
     nodes the same password or cluster secret, and upgrade the peer if it runs 0.6.0";
 
+/// The reason with which a node refuses a stranger before it knows its own passwords.
+pub(super) const LOADING: &str = "the peer is still loading its data";
+
 /// Each password costs the dialler one connection. A rotation needs two passwords.
 const TRIED_PASSWORDS_MAX: usize = 8;
 
@@ -32,6 +35,7 @@ pub struct Passwords(Arc<Mutex<State>>);
 #[derive(Default)]
 struct State {
     digests: Option<Vec<String>>,
+    is_loading: bool,
     /// Alive while a member of 0.6.0 is connected.
     old_links: Weak<()>,
 }
@@ -43,10 +47,22 @@ impl std::fmt::Debug for Passwords {
 }
 
 impl Passwords {
+    /// Returns the passwords of a node that has yet to load its users, which may require a
+    /// password. Until [`Passwords::set`], they admit only members and the hash `own`.
+    pub fn loading(own: Option<String>) -> Self {
+        let digests = Some(Vec::from_iter(own));
+        Self(Arc::new(Mutex::new(State { digests, is_loading: true, old_links: Weak::new() })))
+    }
+
     /// Replaces the hashes, which this node tries in order with other nodes. `None` admits every
     /// node, and an empty list admits only the existing members.
     pub fn set(&self, digests: Option<Vec<String>>) {
-        self.state().digests = digests;
+        let mut state = self.state();
+        (state.digests, state.is_loading) = (digests, false);
+    }
+
+    pub(super) fn is_loading(&self) -> bool {
+        self.state().is_loading
     }
 
     fn state(&self) -> MutexGuard<'_, State> {

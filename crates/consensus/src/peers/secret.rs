@@ -59,6 +59,11 @@ impl Secret {
         self.passwords().is_none_or(Passwords::is_required)
     }
 
+    /// Returns true while handshakes with strangers fail because the passwords are not loaded yet.
+    pub fn is_loading(&self) -> bool {
+        self.passwords().is_some_and(Passwords::is_loading)
+    }
+
     /// Returns every secret that a peer may use, starting with the primary secret.
     pub(super) fn accepted(&self) -> impl Iterator<Item = Self> {
         let other = Self { bytes: self.other.clone(), ..self.clone() };

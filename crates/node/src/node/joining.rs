@@ -21,6 +21,9 @@ use crate::node::Node;
 /// The pause between two attempts to join.
 const JOIN_RETRY_INTERVAL: Duration = Duration::from_millis(300);
 
+/// How often the first probe checks whether the node has loaded its passwords.
+const LOADING_PAUSE: Duration = Duration::from_millis(10);
+
 /// The initial interval between probes of the seeds. It doubles after each round, up to the
 /// maximum.
 const PROBE_INTERVAL_MIN: Duration = Duration::from_millis(500);
@@ -185,6 +188,10 @@ pub(crate) async fn seek(node: Node) {
     };
     if seeds.is_empty() && !node.with(|driver| driver.local.is_shard()) {
         return check_in_without_seeds(&node, &env).await;
+    }
+    // A probe that fails for this reason would hide another cluster.
+    while node.with(|driver| driver.local.config.secret.is_loading()) {
+        env.clock.sleep(LOADING_PAUSE).await;
     }
     let mut pause = PROBE_INTERVAL_MIN;
     let mut all_are_ours = false;

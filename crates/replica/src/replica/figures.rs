@@ -97,12 +97,10 @@ impl Replica {
         &self.timings
     }
 
-    /// True while this node replays entries that were committed before startup, and knows no other
-    /// leader that could serve clients meanwhile.
+    /// True while this node replays entries that were committed before startup. Even with a leader,
+    /// the node then serves no clients, because those entries may change the users.
     pub fn is_loading(&self) -> bool {
-        let Some(group) = self.running_group() else { return false };
-        self.machine.applied() < group.committed_at_start()
-            && group.leader().is_none_or(|leader| leader == self.node)
+        self.running_group().is_some_and(|it| self.machine.applied() < it.committed_at_start())
     }
 
     fn role(&self) -> Role {
