@@ -111,3 +111,15 @@ fn an_unusable_join_address_is_reported_promptly() {
         Process::start(&mut serve(dir.path(), &["--join", &addr]), dir.path().join("said"));
     process.says("is a Quorate node there?");
 }
+
+#[test]
+fn serve_names_the_equivalent_of_a_flag_of_hraftd_and_fails() {
+    for (args, advice) in [
+        (&["serve", "-haddr", ":11001"][..], "use --listen"),
+        (&["serve", "--id", "n1", "-raddr=:12001"], "use --peer-listen"),
+        (&["-join", ":11000", "node1"], "use --join"),
+    ] {
+        let ended = run_command(quorate().args(args));
+        assert!(ended.code == Some(2) && ended.err.contains(advice), "{args:?}: {ended:?}");
+    }
+}

@@ -4,7 +4,8 @@
 use std::time::Duration;
 
 use crate::cluster::Cluster;
-use crate::tool;
+use crate::patience::LONG;
+use crate::{quorate, tool};
 
 const LIMIT: Duration = Duration::from_secs(15);
 
@@ -191,4 +192,42 @@ fn all_dialects_see_the_same_keys_and_none_shows_a_binary_value_wrongly() {
         }
         assert_eq!(curl(&["HOST/v1/kv/binary"]).0, 200);
     });
+}
+
+/// Runs the page's commands for hraftd with their own ports and processes. Then kills the first
+/// node, which is the leader, and restarts it with the same line.
+#[test]
+fn the_start_lines_of_hraftd_work_as_printed() {
+    let isolated = ["unshare", "--map-root-user", "--net", "--pid", "--fork", "--kill-child"];
+    let tools = [&["curl", "--version"][..], &["redis-cli", "--version"], &["ip", "-V"]];
+    if !tools.into_iter().all(tool::is_there)
+        || !tool::is_permitted(&[&isolated[..], &["true"]].concat())
+    {
+        return;
+    }
+    let page = include_str!("../../docs/use/http.md");
+    let (_, section) = page.split_once("## Move from hraftd").unwrap();
+    let lines = Vec::from_iter(section.lines().filter_map(|line| line.strip_prefix("$ ")));
+    let (home, binary) = (tempfile::tempdir().unwrap(), quorate::binary());
+    // A person would wait for a node's start before the next command.
+    let script = format!(
+        r#"export HOME='{home}' PATH="{home}/.local/bin:$(dirname '{binary}'):$PATH"
+        ip link set lo up
+        hraftd() {{ exec hraftd "$@" &>>"$HOME/log"; }}
+        curl() {{ until command curl --silent --fail "$@"; do sleep 0.1; done; echo; }}
+        {printed}
+        voters() {{ quorate member list --addr localhost:11000 | grep -cE ' (leader|follower) '; }}
+        until [ "$(voters)" = 3 ]; do sleep 0.1; done
+        {{ kill -KILL %1; wait %1; }} 2>/dev/null
+        curl -XPOST localhost:11001/key -d '{{"user2": "robin"}}'
+        {first}
+        curl -XGET localhost:11000/key/user2"#,
+        home = home.path().display(),
+        printed = lines.join("\n"),
+        first = lines[1],
+    );
+    let said = tool::output_of(&[&isolated[..], &["bash", "-c", &script]].concat(), "", LONG);
+    let said = Vec::from_iter(said.split_whitespace());
+    let batman = r#"{"user1":"batman"}"#;
+    assert_eq!(said, [batman, batman, "batman", r#"{"user2":"robin"}"#]);
 }

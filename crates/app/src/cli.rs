@@ -177,6 +177,12 @@ pub(crate) fn parse(args: impl IntoIterator<Item = OsString>) -> Result<Invocati
             Some(_) => args.insert(2, "show".into()),
         }
     }
+    let is_serve = |word: &OsString| word == "serve" || word.as_encoded_bytes().starts_with(b"-");
+    if args.get(1).is_some_and(is_serve)
+        && let Some(text) = crate::hraftd::foreign_flag(&args)
+    {
+        return Err(wrong_usage(crate::flags::SERVE, &text));
+    }
     let matches = match tree(TreePurpose::Parse).try_get_matches_from(&args) {
         Ok(matches) => matches,
         Err(error) => second_reading(&args, error)?,

@@ -8,6 +8,7 @@ mod confirmation;
 mod demo;
 mod failure;
 mod flags;
+mod hraftd;
 mod output;
 mod platform;
 mod private;
@@ -41,6 +42,9 @@ pub fn run(version: &'static str) -> ExitCode {
     let args: Vec<_> = std::env::args_os().collect();
     if redis_server::is_invoked(&args) {
         return exit_code(flags::SERVE, redis_server::run(&args, version));
+    }
+    if hraftd::is_invoked(&args) {
+        return exit_code(flags::SERVE, hraftd::run(&args, version));
     }
     run_command(args, version)
 }

@@ -43,8 +43,8 @@ use crate::{private, stop};
 /// How often the shard replicas are polled to see whether they have loaded their data.
 const LOADING_PAUSE: Duration = Duration::from_millis(50);
 
-/// The additions that the demo and `redis-server` make to a node. `serve` has none, whatever its
-/// settings say.
+/// The additions that the demo, `redis-server` and `hraftd` make to a node. `serve` has none,
+/// whatever its settings say.
 pub(crate) trait Harness {
     /// The environment in which the node runs, made from the real one.
     fn surround(&self, env: Env) -> Env {

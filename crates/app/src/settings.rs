@@ -69,6 +69,9 @@ pub(crate) const UNPROTECTED: &str = "protected-mode no";
 /// The key of a layer that lists the addresses of Redis' directives, separated by spaces. The node
 /// never widens these addresses. It is not a flag either.
 pub(crate) const BIND: &str = "bind";
+/// The key of a layer that makes the HTTP listener accept other nodes too, although they have their
+/// own listener. hraftd's nodes join at that address.
+pub(crate) const PEERS_AT_HTTP: &str = "peers at http";
 /// The key of a layer that lists the ports without TLS, separated by spaces, if Redis' directives
 /// specify both a plaintext port and a TLS port.
 pub(crate) const PLAIN_PORTS: &str = "plain ports";

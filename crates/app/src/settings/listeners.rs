@@ -49,7 +49,10 @@ impl Addresses {
         let mut exposures = exposures(layers)?;
         let exact = layers.parse(super::BIND, addresses)?.unwrap_or_default();
         if !exact.is_empty() {
-            serve_redis_with_http(&mut exposures);
+            serve_with_http(&mut exposures, Protocol::Resp);
+        }
+        if layers.get(super::PEERS_AT_HTTP).is_some() {
+            serve_with_http(&mut exposures, Protocol::Peer);
         }
         for address in &exact {
             add_redis_listener(&mut exposures, address);
@@ -72,14 +75,13 @@ fn addresses(text: &str) -> Result<Vec<Address>, String> {
     text.split_whitespace().map(Address::parse).collect()
 }
 
-/// Makes the listener for HTTP accept Redis clients too, although `bind` gives them other
-/// listeners. Tools and load balancers then need only one address. The advertised listener stays
-/// the first.
-fn serve_redis_with_http(exposures: &mut [Exposure]) {
-    exposures.sort_by_key(|exposure| !exposure.protocols.contains(&Protocol::Resp));
+/// Makes the listener for HTTP accept `protocol` too, although `protocol` has other listeners.
+/// Tools and load balancers then need only one address. The advertised listener stays the first.
+fn serve_with_http(exposures: &mut [Exposure], protocol: Protocol) {
+    exposures.sort_by_key(|exposure| !exposure.protocols.contains(&protocol));
     for Exposure { protocols, .. } in exposures {
-        if protocols.contains(&Protocol::Http) && !protocols.contains(&Protocol::Resp) {
-            protocols.push(Protocol::Resp);
+        if protocols.contains(&Protocol::Http) && !protocols.contains(&protocol) {
+            protocols.push(protocol);
         }
     }
 }
