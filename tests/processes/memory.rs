@@ -1,13 +1,14 @@
-//! Tests that a node limited to 1 GiB of memory rejects small requests that would produce gigabytes
-//! of data, and keeps running.
+//! Tests nodes under a memory limit that the operating system enforces.
 
+use std::fs;
+use std::path::PathBuf;
 use std::time::Duration;
 
 use redis::{Connection, Value};
 
 use crate::client::{command, connect};
 use crate::cluster::{Cluster, ENGINES, JoinMode};
-use crate::patience::{LONG, until};
+use crate::patience::{LONG, say, until};
 use crate::{http, tool};
 
 /// Starts one node with `flags`, under an operating system memory limit of 1 GiB.
@@ -164,5 +165,61 @@ fn idempotency_keys_do_not_fill_an_empty_store() {
         let headers = [("Idempotency-Key", name.as_str())];
         let answer = http::request(cluster.addr(0), "PUT /v1/kv/k", &headers, b"v").unwrap();
         assert_eq!(answer.status, 204, "request {n}: {}", answer.text());
+    }
+}
+
+/// A cgroup below that of this process, whose processes the kernel kills above a memory limit.
+struct Cgroup(PathBuf);
+
+impl Cgroup {
+    /// Returns `None` if this process may not create such a cgroup.
+    fn with_limit(bytes: u64) -> Option<Self> {
+        fs::read_to_string("/proc/self/cgroup").ok()?.lines().find_map(|line| {
+            let (parent, limit) = match line.split_once(':')?.1.split_once(':')? {
+                ("memory", path) => (format!("memory{path}"), "memory.limit_in_bytes"),
+                ("", path) => (path.to_owned(), "memory.max"),
+                _ => return None,
+            };
+            let parent = PathBuf::from(format!("/sys/fs/cgroup/{parent}"));
+            let dir = parent.join(format!("quorate-test-{}", std::process::id()));
+            parent.join(limit).exists().then(|| fs::create_dir(&dir).ok())??;
+            let cgroup = Self(dir);
+            fs::write(cgroup.0.join(limit), bytes.to_string()).ok().map(|()| cgroup)
+        })
+    }
+
+    fn wrapper(&self) -> Vec<String> {
+        let procs = self.0.join("cgroup.procs").display().to_string();
+        ["sh", "-c", r#"echo $$ >"$0" && exec "$@""#, &procs].map(str::to_owned).into()
+    }
+}
+
+impl Drop for Cgroup {
+    fn drop(&mut self) {
+        fs::remove_dir(&self.0).unwrap_or_else(|error| say(&format!("a cgroup remains: {error}")));
+    }
+}
+
+#[test]
+fn a_full_cache_restarts_in_a_container_of_256_mib() {
+    let Some(cgroup) = Cgroup::with_limit(256 << 20) else {
+        return say("SKIPPED the restart in 256 MiB: this user can't create a cgroup");
+    };
+    let mut cluster = Cluster::empty(ENGINES[0]);
+    cluster.add_as(JoinMode::Bootstrap, |recipe| recipe.wrapper = cgroup.wrapper());
+    cluster.tell(0, &["CONFIG", "SET", "maxmemory-policy", "allkeys-lru"]);
+    let value = "v".repeat(2000);
+    for (round, batches) in [1700, 600].into_iter().enumerate() {
+        let mut client = connect(cluster.addr(0)).unwrap();
+        client.set_read_timeout(Some(LONG)).unwrap();
+        for batch in 0..batches {
+            let sets = each(&format!("SET cache:{round}:{batch}:# {value}"), 100);
+            assert_eq!(errors(&mut client, &sets), [""; 0]);
+        }
+        let keys: u64 = cluster.ask(0, &["DBSIZE"]);
+        assert!((50_000..170_000).contains(&keys), "the cache is full with {keys} keys");
+        cluster.restart_after_kill(0);
+        cluster.wait_until_ready();
+        assert!(cluster.ask::<u64>(0, &["DBSIZE"]) > 50_000);
     }
 }

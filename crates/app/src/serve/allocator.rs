@@ -24,7 +24,10 @@ const FIXED: &str = "background_thread:true,max_background_threads:1,dirty_decay
 /// Hosts with at most this much memory use a single arena. Memory freed in one arena is unavailable
 /// to the others, and on small hosts that matters more than lock contention.
 const LITTLE_MEMORY_BYTES: u64 = 1 << 30;
-const ARENAS: u32 = 4;
+/// Without the threshold of 0, allocations of 8 MiB or more would get a second arena. The buffer
+/// that reads a log segment at a start could then not be reused for the data.
+const ONE_ARENA: &str = "narenas:1,oversize_threshold:0";
+const ARENAS: &str = "narenas:4";
 /// Without this file, the kernel has no huge pages.
 const HUGE_PAGES_POLICY: &str = "/sys/kernel/mm/transparent_hugepage/enabled";
 
@@ -47,10 +50,10 @@ fn options(memory_bytes: u64, policy: &str, set: &OsStr) -> Option<OsString> {
     if set.as_encoded_bytes().starts_with(FIXED.as_bytes()) {
         return None;
     }
-    let arenas = if memory_bytes <= LITTLE_MEMORY_BYTES { 1 } else { ARENAS };
+    let arenas = if memory_bytes <= LITTLE_MEMORY_BYTES { ONE_ARENA } else { ARENAS };
     // With another policy all programs get huge pages, or none does.
     let huge_pages = if policy.contains("[madvise]") { ",thp:always" } else { "" };
-    let mut options = OsString::from(format!("{FIXED},narenas:{arenas}{huge_pages}"));
+    let mut options = OsString::from(format!("{FIXED},{arenas}{huge_pages}"));
     if !set.is_empty() {
         options.extend([OsStr::new(","), set]);
     }
@@ -127,21 +130,24 @@ mod tests {
 
     #[test]
     fn threads_share_an_arena_only_where_memory_is_small() {
-        assert_eq!(added(1 << 30, "", ""), ",narenas:1");
+        assert_eq!(added(1 << 30, "", ""), ",narenas:1,oversize_threshold:0");
         assert_eq!(added(2 << 30, "", ""), ",narenas:4");
     }
 
     #[test]
     fn huge_pages_are_requested_only_under_the_madvise_policy() {
-        assert_eq!(added(0, ON_REQUEST, ""), ",narenas:1,thp:always");
+        assert_eq!(added(0, ON_REQUEST, ""), ",narenas:1,oversize_threshold:0,thp:always");
         for policy in ["[always] madvise never\n", "always madvise [never]\n"] {
-            assert_eq!(added(0, policy, ""), ",narenas:1", "{policy}");
+            assert_eq!(added(0, policy, ""), ",narenas:1,oversize_threshold:0", "{policy}");
         }
     }
 
     #[test]
     fn user_options_take_precedence_and_the_process_restarts_only_once() {
-        assert_eq!(added(0, ON_REQUEST, "thp:never"), ",narenas:1,thp:always,thp:never");
+        assert_eq!(
+            added(0, ON_REQUEST, "thp:never"),
+            ",narenas:1,oversize_threshold:0,thp:always,thp:never"
+        );
         let first = options(0, ON_REQUEST, OsStr::new("thp:never")).unwrap();
         assert_eq!(options(0, ON_REQUEST, &first), None);
     }
