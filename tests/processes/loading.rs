@@ -55,12 +55,14 @@ fn is_told_at_a_restart(cluster: &mut Cluster) -> bool {
         assert_eq!(live.status, 200);
         check_time("the liveness probe", asked.elapsed(), PROBE);
         let value = http::get(&addr, "/v1/kv/k0").unwrap();
+        let range = http::request(&addr, "POST /v3/kv/range", &[], b"{}").unwrap();
         let pong = command(&["PING"]).query::<String>(&mut early);
         let ready = http::get(&addr, "/readyz").unwrap();
         if ready.text().contains("reading its data back") {
             // The node was loading during all of these requests.
             assert_eq!((value.status, ready.status), (503, 503));
             assert!(value.text().contains("reading its data back"), "{}", value.text());
+            assert_eq!((range.status, &range.json()["code"]), (503, &14.into()), "as in etcd");
             assert!(pong.unwrap_err().to_string().contains("reading its data back"));
             told += 1;
         }
@@ -84,7 +86,7 @@ fn a_follower_serves_no_stranger_before_it_has_replayed_the_stored_password() {
     }
     cluster.tell(leader, &["ACL", "SETUSER", "default", ">stored"]);
     wait_until_serving(&cluster, follower, "stored");
-    assert!(cluster.terminate(follower).success());
+    cluster.kill(&[follower]);
     cluster.recipe_mut(follower).wrapper = SLOWLY.map(str::to_owned).to_vec();
     cluster.restart(follower);
 

@@ -46,7 +46,13 @@ pub(crate) fn server(
 /// gateway's paths, and the receiver of these requests.
 pub(crate) fn mount() -> (Mount, mpsc::Receiver<Mounted>) {
     let (requests, arriving) = mpsc::channel(REQUESTS_MAX);
-    (Mount { takes: gateway::takes, is_open_ended: gateway::is_open_ended, requests }, arriving)
+    let mount = Mount {
+        takes: gateway::takes,
+        is_open_ended: gateway::is_open_ended,
+        unavailable: gateway::unavailable,
+        requests,
+    };
+    (mount, arriving)
 }
 
 /// Returns a task that serves each request to the etcd JSON gateway in a separate task.

@@ -83,7 +83,7 @@ pub async fn serve(
         }
     };
     let tally = CallRecorder::begin(&server, method);
-    let format = if method.is_streaming() { Format::JsonLines } else { Format::Json };
+    let format = format_of(method);
     let mut serving = Box::pin(async {
         let metadata = Metadata::of(&head.headers, METADATA);
         let call = Call::begin(&server, &peer, (method, format), metadata).await?;
@@ -111,6 +111,35 @@ pub async fn serve(
         // A stream may end without any response.
         Ok(()) => exchange.begin(StatusCode::OK, Bytes::new(), Format::Json),
     }
+}
+
+/// Returns the body of the 503 response for `path` on a node that serves no requests for `reason`.
+pub fn unavailable(path: &str, reason: &str) -> Bytes {
+    let method = within(path).and_then(|path| Method::at_json(path).ok());
+    let format = method.map_or(Format::Json, format_of);
+    error_response(format, &Status::new(Code::Unavailable, reason.to_owned())).1
+}
+
+fn format_of(method: Method) -> Format {
+    if method.is_streaming() { Format::JsonLines } else { Format::Json }
+}
+
+fn error_response(format: Format, status: &Status) -> (StatusCode, Bytes) {
+    let http = StatusCode::from_u16(status.code.http_status());
+    let http = http.unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
+    let (code, message) = (status.code as u8, &status.message);
+    let mut error = json!({ "code": code, "message": message });
+    let fields = error.as_object_mut().expect("it is an object");
+    fields.extend(status.reason.as_ref().map(|reason| ("reason".into(), json!(reason))));
+    if format == Format::JsonLines {
+        fields.insert("grpc_code".into(), json!(code));
+        fields.insert("http_code".into(), json!(http.as_u16()));
+        fields.insert("http_status".into(), json!(http.canonical_reason()));
+        error = json!({ "error": error });
+    } else {
+        fields.insert("error".into(), json!(message));
+    }
+    (http, Bytes::from(format!("{error}\n")))
 }
 
 fn only_post(head: &Parts, method: Method) -> Result<Method, Status> {
@@ -174,21 +203,7 @@ impl Exchange<'_> {
 
     /// Sends an error with the fields of old and new versions of etcd: clients read either.
     async fn fail(&self, format: Format, status: &Status) {
-        let http = StatusCode::from_u16(status.code.http_status());
-        let http = http.unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
-        let (code, message) = (status.code as u8, &status.message);
-        let mut error = json!({ "code": code, "message": message });
-        let fields = error.as_object_mut().expect("it is an object");
-        fields.extend(status.reason.as_ref().map(|reason| ("reason".into(), json!(reason))));
-        if format == Format::JsonLines {
-            fields.insert("grpc_code".into(), json!(code));
-            fields.insert("http_code".into(), json!(http.as_u16()));
-            fields.insert("http_status".into(), json!(http.canonical_reason()));
-            error = json!({ "error": error });
-        } else {
-            fields.insert("error".into(), json!(message));
-        }
-        let line = Bytes::from(format!("{error}\n"));
+        let (http, line) = error_response(format, status);
         if self.respond.borrow().is_some() {
             self.begin(http, line, Format::Json);
         } else {

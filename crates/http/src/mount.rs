@@ -27,6 +27,8 @@ pub struct Mount {
     /// Returns true for the paths whose response may take arbitrarily long. Such a response ends
     /// when the client disconnects.
     pub is_open_ended: fn(&str) -> bool,
+    /// Returns the JSON body of the 503 response for a path and a reason in the front-end's format.
+    pub unavailable: fn(&str, &str) -> Bytes,
     /// The channel that delivers requests to the front-end.
     pub requests: mpsc::Sender<Mounted>,
 }

@@ -115,7 +115,8 @@ impl Server {
         request: Request<Body>,
         why: Refusal,
     ) -> Response {
-        let mut response = if health::is_asked(request.uri().path()) {
+        let path = request.uri().path();
+        let mut response = if health::is_asked(path) {
             self.answer(peer, request).await
         } else {
             let problem = match why {
@@ -126,7 +127,14 @@ impl Server {
                 ),
                 Refusal::Loading => Problem::from(Error::loading()),
             };
-            self.dressed(problem.into_response())
+            self.dressed(match self.mount.as_ref().filter(|mount| (mount.takes)(path)) {
+                Some(mount) => {
+                    let body = (mount.unavailable)(path, problem.detail());
+                    let json = [(header::CONTENT_TYPE, "application/json")];
+                    (StatusCode::SERVICE_UNAVAILABLE, json, body).into_response()
+                }
+                None => problem.into_response(),
+            })
         };
         response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
         response
