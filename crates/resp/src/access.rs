@@ -193,7 +193,8 @@ impl Session {
         let is_early = server.is_loading();
         let alarm = match &who {
             AuthUser::Stranger => {
-                server.strangers.enter(&self.profile, server.connections_max.get());
+                let connections = server.shared.registry.len();
+                server.strangers.enter(&self.profile, connections, server.connections_max.get());
                 let alarm = self.access.alarm.take();
                 Some(alarm.unwrap_or_else(|| server.env.clock.sleep(STRANGER_TIME)))
             }

@@ -10,7 +10,7 @@ use crate::registry::ClientInfo;
 
 /// The time that a client has to log in. Clients normally log in right after connecting.
 pub(crate) const STRANGER_TIME: Duration = Duration::from_secs(60);
-/// Unauthenticated connections may use at most `1 / SHARE` of the connection limit.
+/// At the connection limit, unauthenticated connections may keep `1 / SHARE` of that limit.
 const SHARE: usize = 4;
 
 /// The unauthenticated connections, by client ID.
@@ -18,12 +18,18 @@ const SHARE: usize = 4;
 pub(crate) struct UnauthenticatedClients(RefCell<BTreeMap<u64, Arc<ClientInfo>>>);
 
 impl UnauthenticatedClients {
-    /// Registers an unauthenticated connection. If there are too many, the oldest is closed, so
-    /// that a new client always has time to log in.
-    pub(crate) fn enter(&self, profile: &Arc<ClientInfo>, connections_max: usize) {
+    /// Registers an unauthenticated connection, which is one of `connections` in total. If such
+    /// connections have filled the node, the oldest is closed, so that the next client can log in.
+    pub(crate) fn enter(
+        &self,
+        profile: &Arc<ClientInfo>,
+        connections: usize,
+        connections_max: usize,
+    ) {
         let mut strangers = self.0.borrow_mut();
         drop(strangers.insert(profile.id, Arc::clone(profile)));
-        if strangers.len() > (connections_max / SHARE).max(1)
+        if connections >= connections_max
+            && strangers.len() > (connections_max / SHARE).max(1)
             && let Some((_, oldest)) = strangers.pop_first()
         {
             tracing::debug!(addr = %oldest.addr, "closed: too many clients have not logged in");
@@ -45,19 +51,20 @@ mod tests {
     use crate::registry::ClientRegistry;
 
     #[test]
-    fn the_oldest_stranger_makes_space_for_the_next_one() {
+    fn the_oldest_stranger_makes_space_only_at_the_connection_limit() {
         let (registry, strangers) = (ClientRegistry::default(), UnauthenticatedClients::default());
-        let enter = || {
+        let enter = |connections| {
             let profile = registry.enter(String::new(), String::new(), Mono(Duration::ZERO));
-            strangers.enter(&profile, 8);
+            strangers.enter(&profile, connections, 8);
             profile
         };
-        let [first, second] = [enter(), enter()];
-        strangers.leave(first.id);
-        let third = enter();
-        assert!(!second.is_killed());
-        let fourth = enter();
-        let killed = [first, second, third, fourth].map(|profile| profile.is_killed());
-        assert_eq!(killed, [false, true, false, false]);
+        let mut all = Vec::from_iter((1..8).map(enter));
+        assert!(all.iter().all(|profile| !profile.is_killed()));
+        strangers.leave(all[0].id);
+        all.push(enter(8));
+        assert_eq!(Vec::from_iter((0..8).filter(|at| all[*at].is_killed())), [1]);
+
+        all.iter().for_each(|profile| strangers.leave(profile.id));
+        assert!(!enter(8).is_killed(), "the last connection can log in");
     }
 }
