@@ -37,8 +37,8 @@ def clients_that_wait_for_many_keys(t: Trial, size: int) -> None:
 
 @stated.BLOCKED.case("OVERLOADED", slack=512 * KIB)
 def many_clients_that_wait(t: Trial, size: int) -> None:
-    need_files(size // (8 * KIB))
-    block(t, pieces(size, 8 * KIB))
+    need_files(size // (32 * KIB))
+    block(t, pieces(size, 32 * KIB))
 
 
 @stated.BEHIND_BLOCKED.case("the wait has ended", slack=KIB, step=KIB)
@@ -187,14 +187,6 @@ def a_long_pattern_that_nearly_matches(t: Trial, size: int) -> None:
     assert link.read()[-2] == b"end"
 
 
-@stated.SUBSCRIPTIONS.case(None, single=True)
-def many_subscriptions_of_a_connection(t: Trial, size: int) -> None:
-    """The node's byte limit is reached before this limit. `many_channels` tests up to the byte limit."""
-    link = t.resp()
-    assert link("SUBSCRIBE", *names(size)).startswith("OVERLOADED")
-    assert link.ask("PUBSUB", "NUMSUB", names(1)[0]) == [names(1)[0], 0], "a refused command subscribes to nothing"
-
-
 def subscribe_to_many(t: Trial, kind: str, size: int, length: int) -> None:
     await_no_subscriptions(t)
     topics = names(size // (SUBSCRIPTION_BYTES + length), length)
@@ -230,17 +222,17 @@ def leave_messages_unread(t: Trial, size: int, count: int, length: int) -> None:
 
 
 # The kernel buffers up to 4 MiB for each subscriber.
-@stated.MESSAGES_OF_ONE.case("disconnected", slack=64 * KIB, step=8 * MIB)
+@stated.MESSAGES.case("disconnected", slack=64 * KIB, step=8 * MIB, flags=stated.SMALL_NODE)
 def large_messages_for_a_slow_subscriber(t: Trial, size: int) -> None:
     leave_messages_unread(t, size, 1, MIB)
 
 
 # Each message counts with its channel name and a header.
-@stated.MESSAGES_OF_ONE.case("disconnected", slack=8 * MIB, step=8 * MIB)
+@stated.MESSAGES.case("disconnected", slack=12 * MIB, step=8 * MIB, flags=stated.SMALL_NODE)
 def small_messages_for_a_slow_subscriber(t: Trial, size: int) -> None:
     leave_messages_unread(t, size, 1, 512)
 
 
-@stated.MESSAGES.case("disconnected", slack=64 * KIB, step=24 * MIB)
+@stated.MESSAGES.case("disconnected", slack=64 * KIB, step=24 * MIB, flags=stated.SMALL_NODE)
 def messages_for_several_slow_subscribers(t: Trial, size: int) -> None:
     leave_messages_unread(t, size, 4, MIB)

@@ -134,8 +134,9 @@ OTHER_CONNECTIONS = limit("other-connections", "10,000", ONLY_HTTP, "", row("con
 # Clients that wait, cache or subscribe
 
 BLOCKING_ROW, TRACKED_ROW = "memory for blocked commands such as `BLPOP`", "keys tracked for client-side caching"
-BLOCKED = limit("blocked", "64 MiB", ONLY_RESP, "", row(BLOCKING_ROW, "512 256"))
-BLOCKING_COMMAND = limit("blocking-command", "4 MiB", ONLY_RESP, "", row(BLOCKING_ROW, "16,000"))
+# The ceiling of an empty node's pool is twice the pool.
+BLOCKED = limit("blocked", "256 MiB", ONLY_RESP, "", row(BLOCKING_ROW, "512 256"))
+BLOCKING_COMMAND = limit("blocking-command", "4 MiB", ONLY_RESP, "", row("size of a blocking command", "16,000"))
 BEHIND_BLOCKED = limit("behind-blocked", "32 MiB", ONLY_RESP, "", row("data that a blocked client sends after its blocking command"))
 TRACKED_KEYS = limit("tracked-keys", "1,000,000", ONLY_RESP, "", row(TRACKED_ROW))
 TRACKED_BYTES = limit("tracked-bytes", "64 MiB", ONLY_RESP, "", row(TRACKED_ROW, "144"))
@@ -145,13 +146,11 @@ PREFIX_BYTES = limit("prefix-bytes", "16 MiB", ONLY_RESP, "", row("`CLIENT TRACK
 INVALIDATIONS_OF_ONE = limit("invalidations-of-one", "4 MiB", ONLY_RESP, "", row("queued invalidation messages"))
 INVALIDATIONS = limit("invalidations", "64 MiB", ONLY_RESP, "", row("queued invalidation messages"))
 CHANNEL = limit("channel", "64 KiB", COMMANDS, "CHANNEL_BYTES_MAX", row("size of a channel name or channel pattern"))
-SUBSCRIPTIONS = limit("subscriptions", "262,144", ONLY_RESP, "SUBSCRIPTIONS_MAX", row("subscriptions"))
-SUBSCRIPTION_BYTES = limit("subscription-bytes", "64 MiB", ONLY_RESP, "SUBSCRIPTION_BYTES_MAX", row("subscriptions", "256"))
-UNDELIVERED = limit("undelivered", "64 MiB", ONLY_RESP, "", row("pub/sub messages awaiting dispatch to subscribers", "64 MiB"),
+SUBSCRIPTION_BYTES = limit("subscription-bytes", "256 MiB", ONLY_RESP, "", row("subscriptions", "256"))
+UNDELIVERED = limit("undelivered", "64 MiB", ONLY_RESP, "MESSAGE_BYTES_MAX", row("pub/sub messages awaiting dispatch to subscribers", "64 MiB"),
                     elsewhere=("crates/node/src/clients/pubsub/tests.rs::a_message_for_which_the_queue_has_no_space_is_refused",
                                "a client can't keep a node from delivering"))
-MESSAGES_OF_ONE = limit("messages-of-one", "32 MiB", ONLY_RESP, "SUBSCRIBER_BYTES_MAX", row("unread pub/sub messages per subscriber"))
-MESSAGES = limit("messages", "64 MiB", ONLY_RESP, "MESSAGE_BYTES_MAX", row("unread pub/sub messages per node"))
+MESSAGES = limit("messages", "40 MiB", ONLY_RESP, "", row("unread pub/sub messages per node"))
 
 # HTTP
 
@@ -179,7 +178,7 @@ SILENT_IN_A_CROWD = limit("silent-in-a-crowd", "5", ONLY_RESP, "", row(SILENT_RO
                           elsewhere=("crates/embed/src/places.rs::a_connection_that_stays_silent_loses_its_place_when_it_is_needed",
                                      "on a loaded machine, filling a node takes longer than that"))
 HANDSHAKE = limit("handshake", "64 KiB", ONLY_RESP, "", row(SILENT_ROW))
-STRANGERS = limit("strangers", "2,500", ONLY_RESP)
+STRANGERS = limit("strangers", "9,999", ONLY_RESP)
 STRANGER_ARGUMENTS = limit("stranger-arguments", "10", ONLY_RESP, "", row("Redis"))
 STRANGER_ARGUMENT = limit("stranger-argument", "16 KiB", ONLY_RESP, "", row("Redis"))
 STRANGER_CALLS = limit("stranger-calls", "16", ONLY_GRPC, "ETCD_STRANGER_CALLS_MAX", row("etcd"))

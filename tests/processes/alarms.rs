@@ -76,6 +76,7 @@ pub(crate) fn shows(cluster: &Cluster, kind: &str, words: &str, provoke: impl Fn
     let (what, doctor_words) = match kind {
         "backup-overdue" => ("backups ", "overdue"),
         "not-catching-up" => ("catching up ", words),
+        "buffers-full" => ("clients ", words),
         "importing" => ("import from etcd ", words),
         _ => (if kind.starts_with("backup") { "backups " } else { "writes " }, words),
     };
@@ -267,4 +268,22 @@ fn no_command_treats_a_remote_location_as_a_relative_path() {
         }
     }
     assert_eq!(fs::read_dir(&dir).unwrap().count(), 0);
+}
+
+#[test]
+fn a_blocking_command_that_the_buffer_pool_refuses_raises_an_alarm() {
+    let cluster = Cluster::with_flags(1, &["--max-memory", "64mb"]);
+    let keys = Vec::from_iter((0..15_000).map(|key| key.to_string()));
+    let pop = redis::cmd("BLPOP").arg(&keys).arg(0).get_packed_command();
+    // Each command counts almost 4 MiB, and the pool's ceiling is 120 MiB.
+    let mut workers = Vec::new();
+    for _ in 0..40 {
+        let mut worker = connect(cluster.addr(0)).unwrap();
+        worker.send_packed_command(&pop).unwrap();
+        workers.push(worker);
+    }
+    shows(&cluster, "buffers-full", "blocking commands or subscriptions were refused", || ());
+    let info: String = cluster.ask(0, &["INFO", "clients"]);
+    let blocked = info.lines().find_map(|line| line.strip_prefix("blocked_clients:")).unwrap();
+    assert!((30..40).contains(&blocked.parse::<u32>().unwrap()), "{info}");
 }

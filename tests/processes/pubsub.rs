@@ -120,7 +120,8 @@ fn keyspace_events_are_emitted_on_every_node_once_they_are_enabled() {
 
 #[test]
 fn a_subscriber_that_does_not_read_is_cut_off_and_the_others_hear_everything() {
-    let cluster = Cluster::of(2);
+    // The smallest buffer pool permits 40 MiB of unread messages.
+    let cluster = Cluster::with_flags(2, &["--max-memory", "256mb"]);
     let mut slow = TcpStream::connect(cluster.addr(1)).unwrap();
     slow.set_read_timeout(Some(Duration::from_secs(20))).unwrap();
     slow.write_all(b"SUBSCRIBE news\r\n").unwrap();
@@ -128,7 +129,7 @@ fn a_subscriber_that_does_not_read_is_cut_off_and_the_others_hear_everything() {
     wait_for_subscribers(&cluster, &[0, 1], "news", 2);
     let mut publisher = connect(cluster.addr(0)).unwrap();
     let payload = "x".repeat(1 << 20);
-    // Publish more than the subscriber's output limit and its socket buffers can hold.
+    // Publish more than the pool and the subscriber's socket buffers can hold.
     for _ in 0..64 {
         let told: usize = command(&["PUBLISH", "news", &payload]).query(&mut publisher).unwrap();
         assert!(told > 0);

@@ -40,11 +40,13 @@ pub enum AlarmKind {
     ArchiveGap = 14,
     /// A shard split or a replica move has been blocked for some time.
     ShardsBlocked = 15,
+    /// A member has recently refused a blocked command or a subscription for lack of memory.
+    BuffersFull = 16,
 }
 
 impl AlarmKind {
     /// All alarm kinds.
-    pub const ALL: [Self; 16] = [
+    pub const ALL: [Self; 17] = [
         Self::NoLeader,
         Self::NotServing,
         Self::MemoryFull,
@@ -61,6 +63,7 @@ impl AlarmKind {
         Self::ArchiveOverdue,
         Self::ArchiveGap,
         Self::ShardsBlocked,
+        Self::BuffersFull,
     ];
 
     /// Returns the alarm's name as shown in INFO, JSON, metrics and the log.
@@ -82,6 +85,7 @@ impl AlarmKind {
             Self::ArchiveOverdue => "archive-overdue",
             Self::ArchiveGap => "archive-gap",
             Self::ShardsBlocked => "shards-blocked",
+            Self::BuffersFull => "buffers-full",
         }
     }
 
@@ -98,7 +102,7 @@ impl AlarmKind {
             | Self::BackupOnDataVolume
             | Self::ArchiveOverdue
             | Self::ArchiveGap => "backups",
-            Self::NotCatchingUp | Self::ShardsBlocked => "members",
+            Self::NotCatchingUp | Self::ShardsBlocked | Self::BuffersFull => "members",
             _ => "writes",
         }
     }

@@ -62,6 +62,7 @@ struct Shared {
     used: AtomicUsize,
     limit: AtomicUsize,
     is_over_limit: AtomicBool,
+    has_refused: AtomicBool,
     /// The part of the memory limit for data that the data does not use.
     spare: AtomicUsize,
     /// The account of each [`Consumer`].
@@ -84,6 +85,7 @@ impl Pool {
             used: AtomicUsize::new(0),
             limit: AtomicUsize::new(limit),
             is_over_limit: AtomicBool::new(false),
+            has_refused: AtomicBool::new(false),
             spare: AtomicUsize::new(0),
             consumers: std::array::from_fn(|_| Arc::new(Balance::internal())),
             pressure: Notify::new(),
@@ -128,6 +130,11 @@ impl Pool {
     /// Returns how many connections the pool has evicted.
     pub fn evictions(&self) -> u64 {
         self.update(|state| state.evictions)
+    }
+
+    /// Returns whether [`Account::check_lasting`] has failed since the last call.
+    pub fn take_refusal(&self) -> bool {
+        self.0.has_refused.swap(false, Relaxed)
     }
 
     /// Returns whether a read with a large reply of unknown size must wait. The caller must ask

@@ -113,15 +113,7 @@ pub const WATCHERS_MAX: usize = 64 * 1024;
 pub const WATCHER_BYTES_MAX: usize = 64 * 1024 * 1024;
 /// The maximum size of a channel name or channel pattern.
 pub const CHANNEL_BYTES_MAX: usize = KEY_BYTES_MAX;
-/// The maximum number of channels and patterns per subscriber.
-pub const SUBSCRIPTIONS_MAX: usize = 256 * 1024;
-/// The memory limit for the subscriptions of all clients of a node.
-pub const SUBSCRIPTION_BYTES_MAX: usize = 64 * 1024 * 1024;
-/// The maximum size of the messages queued for one subscriber. Above this limit the subscriber is
-/// disconnected, as in Redis by default, unless only one message is queued.
-pub const SUBSCRIBER_BYTES_MAX: usize = 32 * 1024 * 1024;
-/// The maximum size of the messages queued for all subscribers of a node, counting each message
-/// once. Above this limit, the subscriber with the largest backlog is disconnected.
+/// The maximum size of the pub/sub messages that await dispatch to the subscribers of a node.
 pub const MESSAGE_BYTES_MAX: usize = 64 * 1024 * 1024;
 /// The maximum number of stored ACL users.
 pub const USERS_MAX: usize = 10_000;
@@ -183,7 +175,6 @@ const _: () = assert!(KEY_BYTES_MAX + VALUE_BYTES_MAX < COMMAND_BYTES_MAX);
 const _: () = assert!(COMMAND_BYTES_MAX + ENTRY_BYTES_TARGET < ENTRY_BYTES_MAX);
 const _: () =
     assert!(UNREAD_BYTES_FREE < OUTPUT_BYTES_PAUSE && OUTPUT_BYTES_PAUSE < OUTPUT_BYTES_MAX);
-const _: () =
-    assert!(VALUE_BYTES_MAX < MESSAGE_BYTES_MAX && SUBSCRIBER_BYTES_MAX < MESSAGE_BYTES_MAX);
+const _: () = assert!(VALUE_BYTES_MAX < MESSAGE_BYTES_MAX);
 const _: () =
     assert!(2 * VALUE_BYTES_MAX < UNREAD_BYTES_MAX && OUTPUT_BYTES_MAX <= UNREAD_BYTES_MAX);

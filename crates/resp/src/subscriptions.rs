@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 use std::task::Waker;
 
-use quorate_api::limits::{SUBSCRIPTIONS_MAX, UNREAD_BYTES_FREE};
+use quorate_api::limits::UNREAD_BYTES_FREE;
 use quorate_api::{Channels, Delivery, Error, Reply, Subscriber, Topic, TopicCounts, TopicKind};
 
 use crate::access::AuthState;
@@ -45,12 +45,6 @@ impl Subscriptions {
         channels: &dyn Channels,
         topics: &[Topic],
     ) -> Result<(), Error> {
-        if self.topics.len() + topics.len() > SUBSCRIPTIONS_MAX {
-            let reason = format!(
-                "a connection can have at most {SUBSCRIPTIONS_MAX} subscriptions; use patterns"
-            );
-            return Err(Error::Overloaded { reason: reason.into() });
-        }
         self.subscriber.get_or_insert_with(|| channels.enter()).subscribe(topics)
     }
 

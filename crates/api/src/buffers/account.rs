@@ -28,6 +28,8 @@ pub enum Consumer {
     Invalidations,
     /// Blocked commands.
     BlockedCommands,
+    /// Pub/sub subscriptions.
+    Subscriptions,
     /// Elements that were popped for a client that has left, and wait to return to their keys.
     UndeliveredElements,
 }
@@ -186,6 +188,25 @@ impl Account {
         Err(Pool::overloaded())
     }
 
+    /// Decides whether `bytes` may be added that a client can hold indefinitely, such as a
+    /// subscription. Clients often ignore this error, so the pool [notes](Pool::take_refusal) it.
+    ///
+    /// # Errors
+    /// Returns `Overloaded` if the bytes would exceed the pool's ceiling, and would not be covered.
+    #[inline]
+    pub fn check_lasting(&self, bytes: usize) -> Result<(), Error> {
+        let pool = &self.pool;
+        if pool.used() + bytes <= pool.limit()
+            || self.stays_below(pool.ceiling().saturating_sub(bytes), bytes)
+        {
+            return Ok(());
+        }
+        pool.0.has_refused.store(true, Relaxed);
+        let reason = "this node's buffer pool has no memory for more blocked commands or \
+                      subscriptions; raise max-memory, or use another node";
+        Err(Error::Overloaded { reason: reason.into() })
+    }
+
     fn stays_below(&self, load_max: usize, more: usize) -> bool {
         self.bytes() + more <= UNREAD_BYTES_FREE
             || self.pool.update(|state| state.admit_reply(&self.balance, more, load_max))
@@ -228,6 +249,13 @@ pub struct Charge {
     waiting: Option<(Ticket, usize)>,
     /// Set if this charge has been allowed to overdraw the pool.
     overdraft: Option<Ticket>,
+}
+
+/// Creates an empty charge in a pool of its own.
+impl Default for Charge {
+    fn default() -> Self {
+        Account::default().charge(0)
+    }
 }
 
 impl Charge {

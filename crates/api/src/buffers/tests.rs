@@ -225,3 +225,17 @@ fn hung_subscribers_and_blocked_commands_do_not_postpone_reads_indefinitely() {
     let _replies = pool.account().charge(pool.limit() + 1);
     assert!(pool.is_exhausted());
 }
+
+#[test]
+fn lasting_memory_ends_at_the_ceiling_and_a_refusal_is_noted_once() {
+    let pool = Pool::default();
+    let account = pool.account_of(Consumer::Subscriptions);
+    assert!(account.check_lasting(pool.ceiling() + 1).is_err());
+    assert_eq!([pool.take_refusal(), pool.take_refusal()], [true, false]);
+    let _held = account.charge(pool.ceiling() - 100);
+    assert_eq!(account.check_lasting(100), Ok(()));
+    assert!(!pool.take_refusal());
+    assert!(account.check_lasting(101).is_err());
+    // One kind of client does not lock out the others.
+    assert_eq!(pool.account_of(Consumer::BlockedCommands).check_lasting(1 << 20), Ok(()));
+}

@@ -42,7 +42,9 @@ pub fn of_cluster(from: &Report, answered: &[&Report], known: &[Clock<'_>]) -> V
     let reported_elsewhere = [AlarmKind::Importing, AlarmKind::ShardsBlocked];
     for alarm in others.into_iter().filter(|it| !reported_elsewhere.iter().any(|kind| it.is(*kind)))
     {
-        let what = if alarm.is(AlarmKind::NotCatchingUp) { "catching up" } else { "writes" };
+        let topics =
+            [(AlarmKind::NotCatchingUp, "catching up"), (AlarmKind::BuffersFull, "clients")];
+        let what = topics.iter().find(|(kind, _)| alarm.is(*kind)).map_or("writes", |it| it.1);
         findings.push(Finding::new(what, State::Wrong, &alarm.text, &alarm.advice));
     }
     findings.extend(super::backups::findings(answered, &of_backups));

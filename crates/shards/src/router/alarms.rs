@@ -39,7 +39,10 @@ fn merged(mut raised: Vec<(ShardId, &Alarm)>, shard_count: usize) -> Option<Alar
         let (_, Alarm { text, advice, .. }) = raised.iter().find(|(_, it)| cause(it) == *wanted)?;
         let is_root_only = matches!(
             kind,
-            AlarmKind::Importing | AlarmKind::RaisedByHand | AlarmKind::ShardsBlocked
+            AlarmKind::Importing
+                | AlarmKind::RaisedByHand
+                | AlarmKind::ShardsBlocked
+                | AlarmKind::BuffersFull
         ) || (kind.affects() == "backups" && *groups == [ShardId::ROOT]);
         texts.push(if is_root_only || groups.len() > shard_count {
             text.clone()

@@ -6,8 +6,7 @@ use std::collections::{BTreeMap, BTreeSet, btree_set};
 use std::rc::Rc;
 use std::task::Waker;
 
-use quorate_api::buffers::{Account, Consumer, Pool};
-use quorate_api::limits::SUBSCRIPTION_BYTES_MAX;
+use quorate_api::buffers::{Account, Charge, Consumer, Pool};
 use quorate_api::{Delivery, Error, Subscriber, Topic, TopicCounts, TopicKind};
 use quorate_consensus::NodeId;
 use quorate_env::Mono;
@@ -43,14 +42,15 @@ pub(super) struct State {
     /// The queues of all of this node's subscribers, by subscriber ID.
     pub(super) mailboxes: BTreeMap<u64, Rc<SubscriberQueue>>,
     /// The IDs of disconnected subscribers, each with the subscriptions that are still to be
-    /// removed. These subscriptions count towards `subscription_bytes` until then.
+    /// removed. These subscriptions count towards `subscriptions` until then.
     disconnected: Vec<(u64, btree_set::IntoIter<Topic>)>,
     /// Obsolete tables of other members' subscriber counts, which are freed incrementally.
     obsolete_tables: Vec<Table>,
     pub(super) reports: Reports,
     last_id: u64,
     counts: TopicCounts,
-    subscription_bytes: usize,
+    /// The memory of all subscriptions, in the buffer pool.
+    subscriptions: Charge,
     pub(super) unread: UnreadBytes,
     /// The account in the buffer pool for `published` and `arrived`.
     pub(super) queued: Account,
@@ -122,7 +122,7 @@ impl State {
             *self.counts.of(topic.kind) += 1;
             self.demand.count(topic, true);
         }
-        self.subscription_bytes += cost(topic);
+        self.subscriptions.set(self.subscriptions.bytes() + cost(topic));
         self.record_change(topic, count);
     }
 
@@ -160,8 +160,8 @@ impl State {
             *self.counts.of(topic.kind) -= 1;
             self.demand.count(topic, false);
         }
-        assert!(self.subscription_bytes >= cost(topic), "the total includes every subscription");
-        self.subscription_bytes -= cost(topic);
+        let rest = self.subscriptions.bytes().checked_sub(cost(topic));
+        self.subscriptions.set(rest.expect("the total includes every subscription"));
         self.record_change(topic, count);
     }
 }
@@ -183,6 +183,7 @@ impl Hub {
         Self(Rc::new(RefCell::new(State {
             unread: UnreadBytes(pool.account_of(Consumer::UnreadMessages)),
             queued: pool.account_of(Consumer::QueuedMessages),
+            subscriptions: pool.account_of(Consumer::Subscriptions).charge(0),
             ..State::default()
         })))
     }
@@ -347,12 +348,7 @@ impl Subscriber for LocalSubscriber {
     fn subscribe(&mut self, topics: &[Topic]) -> Result<(), Error> {
         let new: BTreeSet<_> = topics.iter().filter(|topic| !self.topics.contains(topic)).collect();
         let mut state = self.hub.0.borrow_mut();
-        let added_bytes: usize = new.iter().map(|topic| cost(topic)).sum();
-        if state.subscription_bytes + added_bytes > SUBSCRIPTION_BYTES_MAX {
-            let reason = "this node has reached its memory limit for subscriptions; subscribe to \
-                patterns instead, or use another node";
-            return Err(Error::Overloaded { reason: reason.into() });
-        }
+        state.subscriptions.account().check_lasting(new.iter().map(|topic| cost(topic)).sum())?;
         for topic in new {
             state.add_subscription(topic, self.id, &self.mailbox);
             self.topics.insert(topic.clone());

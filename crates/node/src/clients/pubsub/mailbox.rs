@@ -9,7 +9,6 @@ use std::task::Waker;
 
 use bytes::Bytes;
 use quorate_api::buffers::{Account, Charge};
-use quorate_api::limits::{MESSAGE_BYTES_MAX, SUBSCRIBER_BYTES_MAX};
 use quorate_api::{Delivery, Message};
 
 /// The memory overhead of a message in each subscriber queue that contains it.
@@ -57,10 +56,10 @@ impl UnreadBytes {
         self.0.bytes()
     }
 
-    /// Returns true if unread messages exceed their own limit or the pool's ceiling, not counting
-    /// `being_freed` bytes that will be freed soon.
+    /// Returns true if unread messages exceed half of the pool, or the pool is above its ceiling.
+    /// `being_freed` bytes will be freed soon, and do not count.
     pub(super) fn is_over_limit(&self, being_freed: usize) -> bool {
-        self.bytes().saturating_sub(being_freed) > MESSAGE_BYTES_MAX
+        self.bytes().saturating_sub(being_freed) > self.0.pool().limit() / 2
             || (being_freed == 0 && self.0.check_reply(0).is_err())
     }
 
@@ -115,19 +114,13 @@ impl SubscriberQueue {
         self.bytes.get()
     }
 
-    /// Queues a message, or disconnects the subscriber if its unread messages would exceed the
-    /// per-subscriber limit. An empty queue accepts a message of any size.
     pub(super) fn push(&self, delivery: Delivery) {
         if self.is_disconnected.get() {
             return;
         }
         let before = self.bytes.get();
-        let added = weight(&delivery);
-        if before > 0 && before + added > SUBSCRIBER_BYTES_MAX {
-            return self.disconnect();
-        }
+        self.bytes.set(before + weight(&delivery));
         self.deliveries.borrow_mut().push_back(delivery);
-        self.bytes.set(before + added);
         self.update_overhead();
         // If the queue was not empty, the subscriber needs no wake-up: it polls again as soon as it
         // can accept more messages.

@@ -5,13 +5,14 @@ use std::collections::VecDeque;
 
 use bytes::Bytes;
 use quorate_api::Topic;
-use quorate_api::limits::SUBSCRIPTION_BYTES_MAX;
 use quorate_consensus::NodeId;
 use quorate_consensus::codec::{DecodeError, WireReader};
 use quorate_replica::frames::read_topic;
 
 use super::hub::{Hub, ITERATION_TOPICS, State};
 
+/// The maximum size of the reports that wait to be applied.
+const QUEUED_BYTES_MAX: usize = 64 * 1024 * 1024;
 /// The memory overhead of a queued report of subscriber counts, excluding the encoded counts.
 const REPORT_BYTES: usize = 128;
 
@@ -78,7 +79,7 @@ impl Hub {
         let bytes = counts.len() + REPORT_BYTES;
         // Dropping a report would leave wrong subscriber counts. If the queue is full, apply the
         // oldest reports now until the new report fits.
-        while state.reports.bytes + bytes > SUBSCRIPTION_BYTES_MAX && state.apply_next_count() {}
+        while state.reports.bytes + bytes > QUEUED_BYTES_MAX && state.apply_next_count() {}
         state.reports.bytes += bytes;
         let report = Report { from, is_first, counts: WireReader::new(counts), bytes };
         state.reports.queue.push_back(report);

@@ -4,8 +4,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::task::{Poll, Wake, Waker};
 
+use quorate_api::buffers::Pool;
 use quorate_api::channels::Inquiry;
-use quorate_api::limits::{MESSAGE_BYTES_MAX, SUBSCRIBER_BYTES_MAX, SUBSCRIPTION_BYTES_MAX};
+use quorate_api::limits::{MESSAGE_BYTES_MAX, VALUE_BYTES_MAX};
 use quorate_api::{Error, OwnedArgs, Reply, Subscriber, TopicCounts, TopicKind, glob};
 
 use super::delivery::{ITERATION_STEPS, SEARCH_STEPS_MAX};
@@ -142,9 +143,12 @@ fn an_unsubscribed_client_receives_no_more_messages_for_the_topic() {
     assert_eq!(received(&mut one), ["*>a=1", "b=2", "*>b=2"]);
 }
 
+/// The unread messages that the pool of a test permits.
+const UNREAD_BYTES: usize = 32 << 20;
+
 #[test]
 fn a_slow_subscriber_is_cut_off_and_the_others_miss_nothing() {
-    let hub = Hub::default();
+    let hub = Hub::new(&Pool::with_limit(2 * UNREAD_BYTES));
     let mut slow = hub.new_subscriber();
     let mut quick = hub.new_subscriber();
     slow.subscribe(&[channel("a")]).unwrap();
@@ -152,7 +156,7 @@ fn a_slow_subscriber_is_cut_off_and_the_others_miss_nothing() {
     let wakes = Arc::new(WakeCounter::default());
     slow.wake(&Waker::from(Arc::clone(&wakes)));
     let payload = Bytes::from(vec![b'x'; 1 << 20]);
-    let most = SUBSCRIBER_BYTES_MAX / payload.len();
+    let most = UNREAD_BYTES / payload.len();
     for _ in 0..=most {
         hub.publish(message("a", payload.clone()));
         assert_eq!(received(&mut quick).len(), 1);
@@ -165,24 +169,24 @@ fn a_slow_subscriber_is_cut_off_and_the_others_miss_nothing() {
 }
 
 #[test]
-fn an_empty_queue_accepts_a_message_of_any_size() {
-    let hub = Hub::default();
+fn the_smallest_pool_delivers_the_largest_message() {
+    let pool = Pool::default();
+    pool.set_max_memory(1);
+    let hub = Hub::new(&pool);
     let mut one = hub.new_subscriber();
     one.subscribe(&[channel("a")]).unwrap();
-    hub.publish(message("a", vec![b'x'; SUBSCRIBER_BYTES_MAX]));
+    hub.publish(message("a", vec![b'x'; VALUE_BYTES_MAX]));
     assert_eq!(received(&mut one).len(), 1);
 }
 
 #[test]
 fn the_slowest_subscriber_is_disconnected_at_the_node_limit() {
-    let hub = Hub::default();
+    let hub = Hub::new(&Pool::with_limit(2 * UNREAD_BYTES));
     let mut all: Vec<_> = (0..4).map(|_| hub.new_subscriber()).collect();
     for (at, one) in all.iter_mut().enumerate() {
         one.subscribe(&[channel(&at.to_string())]).unwrap();
     }
-    // Each subscriber stays below the per-subscriber limit, but together they exceed the node's
-    // limit.
-    let payload = Bytes::from(vec![b'x'; MESSAGE_BYTES_MAX / 8]);
+    let payload = Bytes::from(vec![b'x'; UNREAD_BYTES / 8]);
     for (at, count) in [(0, 3), (1, 2), (2, 2), (3, 2)] {
         for _ in 0..count {
             hub.publish(message(&at.to_string(), payload.clone()));
@@ -196,15 +200,15 @@ fn the_slowest_subscriber_is_disconnected_at_the_node_limit() {
 /// output buffer.
 #[test]
 fn dequeued_but_unread_messages_count_when_finding_the_slowest_subscriber() {
-    let hub = Hub::default();
+    let hub = Hub::new(&Pool::with_limit(2 * UNREAD_BYTES));
     let mut stalled = hub.new_subscriber();
     let mut quick = hub.new_subscriber();
     stalled.subscribe(&[channel("large")]).unwrap();
     quick.subscribe(&[channel("small")]).unwrap();
-    hub.publish(message("large", vec![b'x'; MESSAGE_BYTES_MAX / 4 * 3]));
+    hub.publish(message("large", vec![b'x'; UNREAD_BYTES / 4 * 3]));
     let output = stalled.take().unwrap();
     for _ in 0..4 {
-        hub.publish(message("small", vec![b'x'; MESSAGE_BYTES_MAX / 12]));
+        hub.publish(message("small", vec![b'x'; UNREAD_BYTES / 12]));
     }
     assert!(stalled.is_cut_off() && !quick.is_cut_off());
     // No other subscriber is disconnected for memory that the stalled subscriber is about to free.
@@ -299,14 +303,12 @@ fn subscription_changes_are_sent_once_and_new_members_get_a_full_sync() {
 
 #[test]
 fn subscriptions_are_limited_and_added_atomically() {
-    let hub = Hub::default();
+    let hub = Hub::new(&Pool::with_limit(2 * UNREAD_BYTES));
     let mut one = hub.new_subscriber();
     let names = |from: usize| -> Vec<_> {
         (0..1000).map(|at| channel(&format!("{}", from + at))).collect()
     };
-    let full = (0..SUBSCRIPTION_BYTES_MAX)
-        .step_by(1000)
-        .find(|from| one.subscribe(&names(*from)).is_err());
+    let full = (0..1_000_000).step_by(1000).find(|from| one.subscribe(&names(*from)).is_err());
     assert_eq!(hub.counts().channels, full.unwrap());
     drop(one);
     while hub.collect_garbage() {}

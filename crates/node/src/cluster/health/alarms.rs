@@ -34,6 +34,8 @@ const BLOCKED_RAISE_DELAY: Duration = Duration::from_secs(30);
 /// How long the alarm for full memory or a full disk stays active after the condition has ended. A
 /// full store accepts a write whenever a key is removed, so the alarm would otherwise flap.
 const HOLD_TIME: Duration = Duration::from_secs(3);
+/// How long the alarm for a refused client stays active, so that an operator can still find it.
+const REFUSAL_HOLD_TIME: Duration = Duration::from_mins(5);
 /// An alarm that recurs within this time is flapping. To avoid flooding the log, the node logs the
 /// end of a flapping alarm only after the alarm has stayed clear for this time.
 const FLAP_WINDOW: Duration = Duration::from_secs(60);
@@ -56,6 +58,7 @@ impl Debounce {
             | AlarmKind::NotServing
             | AlarmKind::DiskStalled
             | AlarmKind::OpenFiles => (RAISE_DELAY, Duration::ZERO),
+            AlarmKind::BuffersFull => (Duration::ZERO, REFUSAL_HOLD_TIME),
             AlarmKind::ShardsBlocked => (BLOCKED_RAISE_DELAY, Duration::ZERO),
             _ => (Duration::ZERO, Duration::ZERO),
         };
@@ -127,6 +130,8 @@ fn detect_conditions(
     let lacks_leader = isolation.is_cut_off() && !seen.has(AlarmKind::NotServing);
     seen.add_if(AlarmKind::NoLeader, lacks_leader);
     seen.add_if(AlarmKind::NotCatchingUp, replica.not_catching_up().is_some());
+    // All groups of a node share one pool.
+    seen.add_if(AlarmKind::BuffersFull, !local.is_shard() && local.config.buffers.take_refusal());
     // Only the root group raises these backup alarms. A shard has its own log archive, but the root
     // group manages its backups.
     if let Some(backup) = backup

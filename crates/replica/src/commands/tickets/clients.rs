@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use quorate_api::buffers::{Account, Charge, Consumer, Pool};
 use quorate_api::delivery::{Presence, RemoteAnswer};
-use quorate_api::{Answer, Error, Reply};
+use quorate_api::{Answer, Reply};
 use quorate_consensus::{Index, NodeId};
 use quorate_env::Mono;
 
@@ -13,8 +13,6 @@ use crate::commands::read::followers::BlockedReads;
 use crate::context::session::{ReplyHandle, SharedSessionState};
 use crate::encoding::frames::tickets::BlockedClientRegistrationEpoch;
 
-/// The memory limit for one node's blocked commands. The leader stores the commands of all nodes.
-const BYTES_MAX: usize = 64 * 1024 * 1024;
 /// The memory limit for one blocked command, which is stored on two nodes and shares a log entry
 /// with other commands.
 const ONE_BYTES_MAX: usize = 4 * 1024 * 1024;
@@ -149,10 +147,7 @@ impl BlockedClients {
             let text = "a blocking command can't wait for so many keys; specify fewer keys";
             return Some(Ok(Reply::err(text)));
         }
-        let reason = "this node has reached its memory limit for blocked commands";
-        let is_full =
-            self.account.bytes() + bytes > BYTES_MAX || self.account.check_reply(bytes).is_err();
-        is_full.then(|| Err(Error::Overloaded { reason: reason.into() }))
+        self.account.check_lasting(bytes).err().map(Err)
     }
 
     /// Adds the encoded command `part`, which times out at `until`, or never if that is `None`.
@@ -323,8 +318,8 @@ mod tests {
         while clients.refusal(0, keys).is_none() {
             all.push(clients.put(0, keys));
         }
-        assert_eq!(all.len(), BYTES_MAX / ONE_BYTES_MAX);
+        assert_eq!(all.len(), clients.account.pool().ceiling() / ONE_BYTES_MAX);
         let refused = clients.refusal(0, keys);
-        assert!(matches!(refused, Some(Err(Error::Overloaded { .. }))), "{refused:?}");
+        assert!(matches!(refused, Some(Err(quorate_api::Error::Overloaded { .. }))), "{refused:?}");
     }
 }

@@ -75,7 +75,7 @@ pub(super) fn alarm(
         AlarmKind::RaisedByHand => {
             "writes to versioned keys are refused if they add data: ".to_owned()
         }
-        AlarmKind::NotCatchingUp => String::new(),
+        AlarmKind::NotCatchingUp | AlarmKind::BuffersFull => String::new(),
         AlarmKind::ShardsBlocked => "a shard split or move is blocked: ".to_owned(),
         _ if kind.refuses_writes() => format!("writes{through} are refused: "),
         _ => "backups are not safe: ".to_owned(),
@@ -128,6 +128,13 @@ fn cause_and_advice(
         AlarmKind::OpenFiles => (
             format!("too many files are open on {who}, so the Raft log can't be written"),
             format!("close connections to {who}, or raise the limit (ulimit -Hn, LimitNOFILE)"),
+        ),
+        AlarmKind::BuffersFull => (
+            format!(
+                "the buffer pool of {who} was full in the last five minutes, so blocking commands \
+                 or subscriptions were refused"
+            ),
+            "raise max-memory, wait on fewer keys or channels, or use more nodes".to_owned(),
         ),
         AlarmKind::ScriptBusy => plain(
             &format!("a script has run for too long on {who}"),
