@@ -11,7 +11,7 @@ function start() {
   const shown = () => Number(recording.shown?.now_us) / 100_000;
   /** Returns the number of the state that is shown after `count` more. */
   const run = (/** @type {number} */ count) => {
-    for (const end = number + count; number < end; ) {
+    for (const end = number + count; number < end;) {
       const state = { now_us: ++number * 100_000, newest: Math.floor(number / 10) };
       recording.add(/** @type {import("../../crates/app/web/state.js").State} */ (state));
     }

@@ -11,7 +11,7 @@ INSTALLED = TESTS.parent / "target" / "packages"
 NODE_PACKAGES = [
     "@socket.io/redis-streams-adapter@0.3.1",
     "bee-queue@2.0.0",
-    "bullmq@6.7.12",
+    "bullmq@6.9.14",
     "ioredis@6.2.0",
     "socket.io@4.8.4",
     "socket.io-client@4.8.4",

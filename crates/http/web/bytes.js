@@ -94,7 +94,7 @@ export function unescaped(text) {
 export function escaped(bytes) {
   const array = toArray(bytes);
   let text = "";
-  for (let at = 0; at < array.length; ) {
+  for (let at = 0; at < array.length;) {
     const first = array[at];
     const length = first < 0xc2 ? 1 : first < 0xe0 ? 2 : first < 0xf0 ? 3 : 4;
     const character =

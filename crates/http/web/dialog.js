@@ -39,14 +39,12 @@ export function ask(question) {
   dialog.showModal();
 }
 
-/**
- * @extends {Component<
- *   {question: Question, dialog: HTMLDialogElement, closed: AbortSignal},
- *   {isBusy: boolean, isEdited: boolean, error: Error | null}
- * >}
- */
+/** @typedef {{question: Question, dialog: HTMLDialogElement, closed: AbortSignal}} FormProps */
+/** @typedef {{isBusy: boolean, isEdited: boolean, error: Error | null}} FormState */
+
+/** @extends {Component<FormProps, FormState>} */
 class Form extends Component {
-  /** @type {{isBusy: boolean, isEdited: boolean, error: Error | null}} */
+  /** @type {FormState} */
   state = { isBusy: false, isEdited: false, error: null };
 
   /** @param {() => Promise<unknown>} action */
@@ -142,14 +140,14 @@ function parsed(text, isEscaped) {
   return isEscaped ? unescaped(text) : fromArray(toArray(text));
 }
 
+/** @typedef {{label: string, name: string, initial?: Bytes, rows?: number}} BytesFieldProps */
+/** @typedef {{text: string, isEscaped: boolean}} BytesFieldState */
+
 /**
  * A field for any bytes. It shows escapes where a text area would change the value, as it does with
  * a carriage return.
  *
- * @extends {Component<
- *   {label: string, name: string, initial?: Bytes, rows?: number},
- *   {text: string, isEscaped: boolean}
- * >}
+ * @extends {Component<BytesFieldProps, BytesFieldState>}
  */
 export class BytesField extends Component {
   state = BytesField.showing(this.props.initial ?? "", false);

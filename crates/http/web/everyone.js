@@ -64,11 +64,19 @@ export const askEach = (ids, load) =>
 
 /**
  * @template T
- * @extends {Component<
- *   {node: NodeStatus | null, only?: string, load: (id: string) => Promise<T>, every?: number, isHeavy?: boolean,
- *    children: (answers: Answer<T>[], refresh: () => void) => View},
- *   {round: number}
- * >}
+ * @typedef {object} EveryoneProps
+ * @property {NodeStatus | null} node
+ * @property {string} [only]
+ * @property {(id: string) => Promise<T>} load
+ * @property {number} [every]
+ * @property {boolean} [isHeavy]
+ * @property {(answers: Answer<T>[], refresh: () => void) => View} children
+ */
+/** @typedef {{round: number}} EveryoneState */
+
+/**
+ * @template T
+ * @extends {Component<EveryoneProps<T>, EveryoneState>}
  */
 export class Everyone extends Component {
   state = { round: 0 };

@@ -22,7 +22,9 @@ const database = (db) => ({
   askDelete: (prefix, done) => askDeletePrefix(db, prefix, done),
 });
 
-/** @extends {Component<import("./app.js").ViewProps, {reloads: number, creations: number}>} */
+/** @typedef {{reloads: number, creations: number}} KeysState */
+
+/** @extends {Component<import("./app.js").ViewProps, KeysState>} */
 export class Keys extends Component {
   state = { reloads: 0, creations: 0 };
 

@@ -62,14 +62,12 @@ function basis({ tally, weight, isDone }) {
   return `${isDone ? `${keys} using ${size(tally.bytes)}` : `Measured only the first ${keys}`}.${refused}`;
 }
 
-/**
- * @extends {Component<
- *   Scope & {children: View},
- *   {finding: Finding | null, isRunning: boolean, error: Error | null}
- * >}
- */
+/** @typedef {Scope & {children: View}} SurveyProps */
+/** @typedef {{finding: Finding | null, isRunning: boolean, error: Error | null}} SurveyState */
+
+/** @extends {Component<SurveyProps, SurveyState>} */
 class Survey extends Component {
-  /** @type {{finding: Finding | null, isRunning: boolean, error: Error | null}} */
+  /** @type {SurveyState} */
   state = { finding: null, isRunning: false, error: null };
   /** Counts the runs, so that each ends when another begins. */
   attempt = 0;
@@ -215,9 +213,11 @@ function cacheList({ prefixes, policy }) {
     <footer><p class="muted">To change the list, run <code>quorate cache add</code> or <code>quorate cache remove</code>.</p></footer>`;
 }
 
-/** @extends {Component<import("./app.js").ViewProps, {separator: Bytes}>} */
+/** @typedef {{separator: Bytes}} MemoryState */
+
+/** @extends {Component<import("./app.js").ViewProps, MemoryState>} */
 export class Memory extends Component {
-  /** @type {{separator: Bytes}} */
+  /** @type {MemoryState} */
   state = { separator: ":" };
 
   render() {

@@ -88,14 +88,22 @@ export function table(rows, columns, identity, head = plainHead) {
 }
 
 /**
+ * @template T
+ * @typedef {object} SortedTableProps
+ * @property {T[]} rows
+ * @property {Column<T>[]} columns
+ * @property {(row: T) => string | number} identity
+ * @property {string} first
+ * @property {number} [max]
+ */
+/** @typedef {{title: string, isTurned: boolean}} SortedTableState */
+
+/**
  * A table that is sorted by the column `first`, until the user chooses another one. Large numbers
  * come first, and texts in their order; a second click turns that round. It shows `max` rows.
  *
  * @template T
- * @extends {Component<
- *   {rows: T[], columns: Column<T>[], identity: (row: T) => string | number, first: string, max?: number},
- *   {title: string, isTurned: boolean}
- * >}
+ * @extends {Component<SortedTableProps<T>, SortedTableState>}
  */
 export class SortedTable extends Component {
   state = { title: this.props.first, isTurned: false };

@@ -183,7 +183,9 @@ function points(ids, start, end) {
   });
 }
 
-/** @extends {Component<import("./app.js").ViewProps, {spanMs: number, only: string}>} */
+/** @typedef {{spanMs: number, only: string}} PlotsState */
+
+/** @extends {Component<import("./app.js").ViewProps, PlotsState>} */
 export class Plots extends Component {
   state = { spanMs: KEPT_MS, only: chosen };
 

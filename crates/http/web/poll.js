@@ -16,14 +16,20 @@ export const REST_FACTOR = 5;
  */
 
 /**
+ * @template T
+ * @typedef {object} PollProps
+ * @property {() => Promise<T>} load
+ * @property {number} [every]
+ * @property {boolean} [isHeavy]
+ * @property {(it: Polled<T>) => import("./view.js").View} children
+ */
+
+/**
  * Without `every` it loads once, and then on `refresh`. Give it a `key` that changes with what it
  * loads.
  *
  * @template T
- * @extends {Component<
- *   {load: () => Promise<T>, every?: number, isHeavy?: boolean, children: (it: Polled<T>) => import("./view.js").View},
- *   Omit<Polled<T>, "refresh">
- * >}
+ * @extends {Component<PollProps<T>, Omit<Polled<T>, "refresh">>}
  */
 export class Poll extends Component {
   /** @type {Omit<Polled<T>, "refresh">} */

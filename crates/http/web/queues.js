@@ -75,7 +75,9 @@ class Search {
   }
 }
 
-/** @extends {Component<{db: number}>} */
+/** @typedef {{db: number}} TablesProps */
+
+/** @extends {Component<TablesProps>} */
 class Tables extends Component {
   search = new Search();
   jobs = LIBRARIES.map((library) => new Jobs(library, this.props.db));
@@ -136,7 +138,9 @@ class Tables extends Component {
   }
 }
 
-/** @extends {Component<import("./app.js").ViewProps, {searches: number}>} */
+/** @typedef {{searches: number}} QueuesState */
+
+/** @extends {Component<import("./app.js").ViewProps, QueuesState>} */
 export class Queues extends Component {
   state = { searches: 0 };
 

@@ -206,7 +206,9 @@ const settingsTable = (rows, edit) =>
     (it) => it.name,
   );
 
-/** @extends {Component<import("./app.js").ViewProps, {search: string}>} */
+/** @typedef {{search: string}} SettingsState */
+
+/** @extends {Component<import("./app.js").ViewProps, SettingsState>} */
 export class Settings extends Component {
   state = { search: "" };
 

@@ -40,10 +40,13 @@ export const clientOf = (name, addr) => name || addr.replace(/:\d+$/, "");
 
 /**
  * @template T
- * @extends {Component<
- *   {node: import("./api.js").NodeStatus | null, list: List<T>},
- *   {only: string, by: string, filter: string}
- * >}
+ * @typedef {{node: import("./api.js").NodeStatus | null, list: List<T>}} ListViewProps
+ */
+/** @typedef {{only: string, by: string, filter: string}} ListViewState */
+
+/**
+ * @template T
+ * @extends {Component<ListViewProps<T>, ListViewState>}
  */
 export class ListView extends Component {
   state = { only: chosen, by: "", filter: "" };

@@ -97,7 +97,9 @@ const deniedTable = (entries) =>
         (it) => it["entry-id"],
       );
 
-/** @extends {Component<import("./app.js").ViewProps, {search: string}>} */
+/** @typedef {{search: string}} UsersState */
+
+/** @extends {Component<import("./app.js").ViewProps, UsersState>} */
 export class Users extends Component {
   state = { search: "" };
 

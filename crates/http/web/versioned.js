@@ -31,7 +31,9 @@ const SOURCE = {
   askDelete: askDeletePrefix,
 };
 
-/** @extends {Component<import("./app.js").ViewProps, {reloads: number, creations: number}>} */
+/** @typedef {{reloads: number, creations: number}} VersionedState */
+
+/** @extends {Component<import("./app.js").ViewProps, VersionedState>} */
 export class Versioned extends Component {
   state = { reloads: 0, creations: 0 };
 

@@ -101,7 +101,7 @@ pub(super) const LAST_RELEASE: Requirement = Requirement {
 pub(super) const NETWORK_NAMESPACE: Requirement =
     Requirement::command("unshare --net true", "a network namespace needs root");
 pub(super) const NODE_JS: Requirement =
-    Requirement::command("npm --version", "no Node.js: apt install nodejs npm");
+    Requirement::command("npm --version", "no Node.js: install Node.js 26");
 pub(super) const PERF: Requirement = Requirement::command(
     "perf stat -e raw_syscalls:sys_enter true",
     "perf cannot count system calls: apt install linux-perf, and run as root",

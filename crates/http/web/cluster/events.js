@@ -47,9 +47,11 @@ function kept(events) {
   return events.filter((event) => !old.includes(event)).slice(0, KEPT);
 }
 
-/** @extends {Component<{}, {events: ClusterEvent[]}>} */
+/** @typedef {{events: ClusterEvent[]}} EventsState */
+
+/** @extends {Component<{}, EventsState>} */
 export class Events extends Component {
-  /** @type {{events: ClusterEvent[]}} */
+  /** @type {EventsState} */
   state = { events: [] };
   /** @type {EventSource | null} */
   source = null;

@@ -172,7 +172,10 @@ function whoLeads(rows, machines) {
   return `each node leads ${[...new Set([Math.min(...leads), Math.max(...leads)])].join(" to ")}`;
 }
 
-/** @extends {Component<{node: NodeStatus, views: Views}, {isFiltered: boolean}>} */
+/** @typedef {{node: NodeStatus, views: Views}} ShardsProps */
+/** @typedef {{isFiltered: boolean}} ShardsState */
+
+/** @extends {Component<ShardsProps, ShardsState>} */
 export class Shards extends Component {
   state = { isFiltered: false };
 

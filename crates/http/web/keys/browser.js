@@ -17,7 +17,9 @@ import { Tree } from "./tree.js";
 /** How long the search waits for the next letter. */
 const TYPING_MS = 200;
 
-/** @extends {Component<Props, {search: string, separator: string}>} */
+/** @typedef {{search: string, separator: string}} BrowserState */
+
+/** @extends {Component<Props, BrowserState>} */
 export class Browser extends Component {
   state = { search: "", separator: this.props.source.separator };
   timer = 0;

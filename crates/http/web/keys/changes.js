@@ -15,7 +15,9 @@ import { COLLECTIONS, DOCUMENT, typeLabel, valueField } from "./types.js";
 const ttlField = (hint = "") =>
   html`<${Field} label="TTL" name="ttl" placeholder="30s, 5m, 2h, 1d" hint=${hint} />`;
 
-/** @extends {Component<{}, {type: string}>} */
+/** @typedef {{type: string}} NewKeyState */
+
+/** @extends {Component<{}, NewKeyState>} */
 class NewKey extends Component {
   state = { type: "string" };
 
@@ -154,7 +156,10 @@ async function* pagesOf(db, prefix, stop) {
   } while (after !== null);
 }
 
-/** @extends {Component<{db: number, prefix: Bytes}, {found: number, isDone: boolean, error: Error | null}>} */
+/** @typedef {{db: number, prefix: Bytes}} KeyCountProps */
+/** @typedef {{found: number, isDone: boolean, error: Error | null}} KeyCountState */
+
+/** @extends {Component<KeyCountProps, KeyCountState>} */
 class KeyCount extends Component {
   state = { found: 0, isDone: false, error: null };
   gone = new AbortController();

@@ -29,12 +29,10 @@ import { COLLECTIONS, DOCUMENT, TypeBadge } from "./types.js";
  * @property {import("./groups.js").Group[]} [groups]
  */
 
-/**
- * @extends {Component<
- *   {db: number, name: Bytes, onChange: () => void},
- *   {cursors: (string | null)[]}
- * >}
- */
+/** @typedef {{db: number, name: Bytes, onChange: () => void}} KeyProps */
+/** @typedef {{cursors: (string | null)[]}} KeyState */
+
+/** @extends {Component<KeyProps, KeyState>} */
 export class Key extends Component {
   /** @type {{cursors: (string | null)[]}} Where each page up to the present one begins. */
   state = { cursors: [null] };

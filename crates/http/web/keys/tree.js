@@ -49,9 +49,11 @@ function entriesOf({ keys, prefixes }) {
   return entries.sort((a, b) => indexedDB.cmp(toArray(a.name), toArray(b.name)));
 }
 
-/** @extends {Component<Props, {focused: string | null}>} */
+/** @typedef {{focused: string | null}} TreeState */
+
+/** @extends {Component<Props, TreeState>} */
 export class Tree extends Component {
-  /** @type {{focused: string | null}} */
+  /** @type {TreeState} */
   state = { focused: null };
   /** @type {Map<string, Folder>} The root under "", and the open folders by their prefix. */
   folders = new Map();

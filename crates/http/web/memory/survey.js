@@ -78,7 +78,7 @@ export async function* someKeys(scope) {
   const { db, prefix, separator } = scope;
   const [tally, start] = [new Tally(prefix, separator), percentEncoded(prefix)];
   const [total] = await query([["DBSIZE"]], { db });
-  for (let drawn = 0; drawn < SAMPLE; ) {
+  for (let drawn = 0; drawn < SAMPLE;) {
     // It begins small, because each denied command is an audit record.
     const wanted = Math.min(drawn + 10, DRAWN_MAX, SAMPLE - drawn);
     const keys = await query(Array(wanted).fill(["RANDOMKEY"]), { db }, /^NOPERM/);

@@ -43,9 +43,11 @@ const lonely = (values) =>
     it !== null && (values[at - 1] ?? values[at + 1] ?? null) === null ? [at] : [],
   );
 
-/** @extends {Component<Props, {pointed: number | null}>} */
+/** @typedef {{pointed: number | null}} PlotState */
+
+/** @extends {Component<Props, PlotState>} */
 export class Plot extends Component {
-  /** @type {{pointed: number | null}} */
+  /** @type {PlotState} */
   state = { pointed: null };
   box = createRef();
   probe = createRef();

@@ -142,7 +142,10 @@ function jobTable(db, jobs) {
   return html`<div class="stacked">${table(jobs, filled, (it) => jobs.indexOf(it))}</div>`;
 }
 
-/** @extends {Component<{db: number, path: string}, {cursors: Cursor[]}>} */
+/** @typedef {{db: number, path: string}} JobListProps */
+/** @typedef {{cursors: Cursor[]}} JobListState */
+
+/** @extends {Component<JobListProps, JobListState>} */
 export class JobList extends Component {
   /** @type {{cursors: Cursor[]}} The start of each page up to the current one. */
   state = { cursors: [null] };

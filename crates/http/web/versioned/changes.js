@@ -47,7 +47,9 @@ const CHANGE_COLUMNS = [
   { title: "Value", kind: "data", cell: (it) => it.value },
 ];
 
-/** @extends {Component<{prefix: Bytes, onKeysChange: () => void}, State>} */
+/** @typedef {{prefix: Bytes, onKeysChange: () => void}} ChangesProps */
+
+/** @extends {Component<ChangesProps, State>} */
 export class Changes extends Component {
   /** @type {State} */
   state = { page: null, changes: [], error: null, isLive: false };

@@ -22,7 +22,9 @@ const ENDS = {
   compacted: "Older versions have been compacted.",
 };
 
-/** @extends {Component<{name: import("../bytes.js").Bytes, onChange: () => void}>} */
+/** @typedef {{name: import("../bytes.js").Bytes, onChange: () => void}} KeyProps */
+
+/** @extends {Component<KeyProps>} */
 export class Key extends Component {
   /** @type {Version[]} The version before each later page of the history that the user has opened. */
   trail = [];

@@ -79,7 +79,7 @@ export const range = async (...args) => rangeOf((await query([["VKV.RANGE", ...a
 export async function earlier(newer, wanted) {
   const versions = [];
   let bytes = 0;
-  for (let last = newer; last.version > 1; ) {
+  for (let last = newer; last.version > 1;) {
     if (versions.length === wanted || bytes >= HISTORY_BYTES_MAX) return { versions, end: null };
     const command = ["VKV.RANGE", last.key, "REV", String(BigInt(last.revision) - 1n)];
     const [reply] = await query([command], {}, /has been compacted/);

@@ -4,7 +4,7 @@
 Each package has a program here, which runs as a producer and as workers. All programs connect to a load balancer in front of the nodes. They
 record the jobs that they send and run, and `verdict.py` checks that record against the package's delivery guarantees.
 
-The packages are installed from their registries into `target/packages`, which needs Python 3.11, Node.js 20 and Cargo.
+The packages are installed from their registries into `target/packages`, which needs Python 3.11, Node.js 26 and Cargo.
 RELEASED_KEEP=1 keeps the records and the logs even after a success."""
 
 import argparse
