@@ -21,7 +21,7 @@ defaults:
     shell: bash
 
 env:
-  RUSTUP_TOOLCHAIN: 1.95.0
+  RUSTUP_TOOLCHAIN: 1.100.1
   HELM_VERSION: v4.2.0
   IMAGE: ghcr.io/${{ github.repository }}
   REPOSITORY: ${{ github.server_url }}/${{ github.repository }}

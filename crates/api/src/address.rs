@@ -70,8 +70,8 @@ fn misread(text: &str) -> Option<String> {
         );
     }
     if let Some((place, _)) = text.split_once('/') {
-        return Some(format!("it must be HOST:PORT: remove the path after {place}"))
-            .filter(|_| !place.is_empty());
+        return (!place.is_empty())
+            .then(|| format!("it must be HOST:PORT: remove the path after {place}"));
     }
     let is_port = !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
     is_port.then(|| {

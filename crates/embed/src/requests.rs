@@ -85,7 +85,7 @@ pub(crate) enum StoreRequest {
     Administer(MembershipChange, Duration, oneshot::Sender<Result<AdminReply, Error>>),
     /// Replies with the first status that meets the condition, or fails with the latest status if
     /// the timeout expires or the node stops.
-    Await(StatusPredicate, Duration, oneshot::Sender<Result<Status, Status>>),
+    Await(StatusPredicate, Duration, oneshot::Sender<Result<Status, Box<Status>>>),
     /// Begins a backup, and replies with the stream of its chunks.
     BackUp(Consistency, Duration, oneshot::Sender<Result<Backup, Error>>),
     /// Calls the closure on the node's thread, and spawns the returned task there.
@@ -282,7 +282,7 @@ async fn await_status(
     api: &dyn Api,
     condition: &StatusPredicate,
     timeout: Duration,
-) -> Result<Status, Status> {
+) -> Result<Status, Box<Status>> {
     let deadline = env.clock.now() + timeout;
     loop {
         let status = api.status();
@@ -290,7 +290,7 @@ async fn await_status(
             return Ok(status);
         }
         if env.clock.now() >= deadline || status.stopped.is_some() {
-            return Err(status);
+            return Err(Box::new(status));
         }
         env.clock.sleep(STATUS_POLL_INTERVAL).await;
     }

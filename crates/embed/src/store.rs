@@ -317,7 +317,7 @@ impl Store {
     pub async fn status(&self) -> Result<Status, Error> {
         let answer =
             self.ask(|answer| StoreRequest::Await(Box::new(|_| true), Duration::ZERO, answer));
-        answer.await.map(|status| status.unwrap_or_else(|status| status)).map_err(not_changed)
+        answer.await.map(|status| status.unwrap_or_else(|status| *status)).map_err(not_changed)
     }
 
     /// Waits until this node's status satisfies `condition`, and returns that status.

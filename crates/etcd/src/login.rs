@@ -11,7 +11,7 @@ use std::cell::{Cell, OnceCell};
 use std::sync::Arc;
 
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine as _};
-use hmac::{Hmac, Mac as _};
+use hmac::{Hmac, KeyInit as _, Mac as _};
 use quorate_api::acl::{Caller, Logins, Users, Way, digest};
 use quorate_env::Rng;
 use sha2::Sha256;

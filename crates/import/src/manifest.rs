@@ -45,7 +45,7 @@ pub(crate) fn files(bytes: &[u8]) -> Result<Vec<String>, String> {
 fn entry(line: &str) -> Result<(String, u64, String), &'static str> {
     let words = words(line).ok_or("a quote is not closed")?;
     let value = |name: &str| {
-        let mut pairs = words.chunks_exact(2).filter_map(|pair| pair.first().zip(pair.get(1)));
+        let mut pairs = words.as_chunks().0.iter().map(|[name, value]| (name, value));
         let found = pairs.find(|(known, _)| known.eq_ignore_ascii_case(name));
         let found = found.filter(|_| words.len().is_multiple_of(2));
         found

@@ -67,7 +67,7 @@ impl Mapping {
     pub(crate) fn flags(&self) -> Vec<String> {
         let databases = self.databases.iter().map(|(from, to)| format!("--db {from}:{to}"));
         let matches = self.matches.iter().map(|pattern| ("--match", pattern));
-        let prefix = Some(("--add-prefix", &self.prefix)).filter(|_| !self.prefix.is_empty());
+        let prefix = (!self.prefix.is_empty()).then_some(("--add-prefix", &self.prefix));
         let flag =
             |(flag, text): (&str, &String)| format!("{flag} {}", shown::plain(text.as_bytes()));
         databases.chain(matches.chain(prefix).map(flag)).collect()

@@ -309,7 +309,6 @@ impl Keyspace {
     ///
     /// # Panics
     /// Outside of an entry.
-    #[expect(single_use_lifetimes, reason = "a lifetime can't be left out within `impl Trait`")]
     pub fn watches_hold<'a>(
         &self,
         watches: impl IntoIterator<Item = WatchRef<'a>>,

@@ -600,7 +600,6 @@ impl Store {
     /// Hints that these keys of `db` will be written or removed next; only the first few count. The
     /// records must be hinted last: the engine remembers the paths of the last hint, so those to
     /// the index entries are only loaded into the processor's cache.
-    #[expect(single_use_lifetimes, reason = "a lifetime can't be left out within `impl Trait`")]
     pub(crate) fn expect<'k>(&self, db: u8, keys: impl Iterator<Item = &'k [u8]> + Clone) {
         let physical = self.system.databases.get().row(db).physical;
         let indexes = keys.clone().map(|key| space::slot(physical, slot::position(key), key));

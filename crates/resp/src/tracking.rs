@@ -90,7 +90,6 @@ impl TrackingState {
     }
 
     /// Starts tracking the keys of the cacheable reads among `commands`, which share one reply.
-    #[expect(single_use_lifetimes, reason = "a lifetime can't be left out within `impl Trait`")]
     fn enter<'a>(
         &mut self,
         commands: impl Iterator<Item = (&'static Spec, Args<'a>)>,

@@ -44,9 +44,9 @@ pub fn sha1_hex(body: &[u8]) -> [u8; 40] {
     const DIGITS: &[u8; 16] = b"0123456789abcdef";
     let hash = sha1_smol::Sha1::from(body).digest().bytes();
     let mut name = [0; 40];
-    for (pair, byte) in name.chunks_exact_mut(2).zip(hash) {
+    for (pair, byte) in name.as_chunks_mut().0.iter_mut().zip(hash) {
         let digit = |value: u8| DIGITS.get(usize::from(value)).copied().unwrap_or_default();
-        pair.copy_from_slice(&[digit(byte >> 4), digit(byte & 15)]);
+        *pair = [digit(byte >> 4), digit(byte & 15)];
     }
     name
 }

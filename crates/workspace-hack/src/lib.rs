@@ -6,3 +6,6 @@
 //! programs that embed Quorate are not affected.
 //!
 //! `cargo xtask ci --only shared-build` reports a feature that is missing here.
+
+// Cargo warns about a dependency that no code uses.
+use {memchr as _, nom as _, regex_syntax as _, rustix as _, scopeguard as _, tokio as _};

@@ -1,8 +1,6 @@
 //! Recognizes the multi-key writes of a cache, which the router divides among the shards of a
 //! spread namespace. A cache can lose any key at any time, so its clients cannot rely on atomicity.
 
-#![expect(single_use_lifetimes, reason = "a lifetime can't be left out within `impl Trait`")]
-
 use super::Scope;
 use super::compound::{Calls, Queued, queued};
 use crate::namespace::Namespaces;

@@ -1,7 +1,5 @@
 //! Determines the scope of a transaction, and checks the calls of a script against its scope.
 
-#![expect(single_use_lifetimes, reason = "a lifetime can't be left out within `impl Trait`")]
-
 use super::errors::cross_slot;
 use super::{FullScope, Need, Scope, is_of_import, named_keys, searched_prefixes};
 use crate::command::{Family, Routing};

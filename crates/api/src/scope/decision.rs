@@ -141,7 +141,6 @@ fn decide_broadcast(routing: Routing) -> Decision {
 }
 
 #[inline(never)]
-#[expect(single_use_lifetimes, reason = "a lifetime can't be left out within `impl Trait`")]
 pub(super) fn decide_transaction<'a, C: Borrow<PrefixSet>>(
     namespaces: &Namespaces,
     caches: impl FnOnce() -> C,

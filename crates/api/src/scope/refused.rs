@@ -77,7 +77,6 @@ pub fn refuses(db: u8, spec: &Spec, args: Args<'_>) -> bool {
 
 /// Like [`refuses`], for these commands as one transaction. The transactions of an import are
 /// exempt, because an import groups its commands differently for a sharded cluster.
-#[expect(single_use_lifetimes, reason = "a lifetime can't be left out within `impl Trait`")]
 pub fn refuses_together<'a>(
     calls: impl Iterator<Item = (u8, &'static Spec, Args<'a>)> + Clone,
     watches: &[Watch],

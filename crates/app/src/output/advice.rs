@@ -57,7 +57,7 @@ impl Advice {
                 }
                 (_, text) => format!("--{name} {}", for_shell(text)),
             };
-            Some((*name, words)).filter(|_| is_client(table))
+            is_client(table).then_some((*name, words))
         };
         Self(table.flags().filter(leads_in).filter_map(spelled).collect())
     }

@@ -303,7 +303,7 @@ pub fn items(value: &Value) -> &[Value] {
 
 /// Returns the value that follows `name` in a flat array of names and values.
 pub fn field<'a>(map: &'a Value, name: &str) -> &'a Value {
-    let found = items(map).chunks_exact(2).find_map(|pair| match pair {
+    let found = items(map).as_chunks().0.iter().find_map(|pair| match pair {
         [Value::Bulk(known), value] if known == name.as_bytes() => Some(value),
         _ => None,
     });

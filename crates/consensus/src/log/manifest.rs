@@ -99,7 +99,7 @@ impl Manifest {
             return None;
         }
         let mut segments: Vec<SegmentDescriptor> = Vec::with_capacity(count);
-        for bytes in list.chunks_exact(SEGMENT_BYTES) {
+        for bytes in list.as_chunks::<SEGMENT_BYTES>().0 {
             let end = u32_at(bytes, 20)?;
             let name = SegmentDescriptor {
                 id: u64_at(bytes, 0)?,

@@ -49,8 +49,8 @@ impl Nonce {
         let [first, rest @ ..] = words;
         let mut bytes = [0; BYTES];
         let words = [if run == 0 { first } else { run }].into_iter().chain(rest);
-        for (place, word) in bytes.chunks_exact_mut(8).zip(words) {
-            place.copy_from_slice(&word.to_le_bytes());
+        for (place, word) in bytes.as_chunks_mut().0.iter_mut().zip(words) {
+            *place = word.to_le_bytes();
         }
         Self(bytes)
     }

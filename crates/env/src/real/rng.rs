@@ -2,8 +2,8 @@
 
 use std::sync::{Mutex, PoisonError};
 
+use rand::Rng as _;
 use rand::rngs::StdRng;
-use rand::{RngCore, SeedableRng};
 
 use crate::rng::Rng;
 
@@ -14,7 +14,7 @@ pub(super) struct RealRng(Mutex<StdRng>);
 
 impl Default for RealRng {
     fn default() -> Self {
-        Self(Mutex::new(StdRng::from_os_rng()))
+        Self(Mutex::new(rand::make_rng()))
     }
 }
 

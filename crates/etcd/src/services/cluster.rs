@@ -27,7 +27,7 @@ pub(super) async fn members(call: &Call, wire: &dyn CallTransport) -> Result<(),
     let scheme = if call.peer.origin.is_encrypted { "https" } else { "http" };
     let member = |member: &MemberStatus| {
         let client_addr = http_addr(&member.addr, server.http_port);
-        let peer_addr = Some(member.peer_addr.clone()).filter(|_| !call.is_stranger());
+        let peer_addr = (!call.is_stranger()).then(|| member.peer_addr.clone());
         let urls = |scheme, addr: Option<String>| {
             Vec::from_iter(addr.filter(|it| !it.is_empty()).map(|it| format!("{scheme}://{it}")))
         };

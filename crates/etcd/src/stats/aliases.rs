@@ -73,7 +73,7 @@ fn size(aliases: &mut Figures, status: &Status, own: &Figures) {
     aliases.gauge("etcd_mvcc_db_total_size_in_use_in_bytes", help, bytes);
     let quota = match status.engine {
         // Report no quota for a cache, which is always at its limit but still accepts writes.
-        "memory" => Some(status.max_memory_bytes).filter(|_| !status.can_evict()),
+        "memory" => (!status.can_evict()).then_some(status.max_memory_bytes),
         _ => own.sum("disk_free_bytes").map(|free| free + bytes),
     };
     let help = "Data size at which writes are refused: the memory limit or, with the disk engine, \

@@ -100,7 +100,6 @@ impl Conditions {
     /// Only if the new time is earlier.
     const LT: u8 = 8;
 
-    #[expect(single_use_lifetimes, reason = "a lifetime can't be left out within `impl Trait`")]
     pub(crate) fn parse<'a>(conditions: impl Iterator<Item = &'a [u8]>) -> Result<Self, Stop> {
         let words = [("NX", Self::NX), ("XX", Self::XX), ("GT", Self::GT), ("LT", Self::LT)];
         let mut found = Self::default();

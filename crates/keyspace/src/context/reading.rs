@@ -69,8 +69,8 @@ impl<'a> ReadContext<'a> {
     /// Returns the command's random number, which is the same in every call.
     pub(crate) fn random(&self) -> u64 {
         let mut bytes = [0; 16];
-        for (target, word) in bytes.chunks_exact_mut(8).zip(self.chance) {
-            target.copy_from_slice(&word.to_le_bytes());
+        for (target, word) in bytes.as_chunks_mut().0.iter_mut().zip(self.chance) {
+            *target = word.to_le_bytes();
         }
         xxh3_64(&bytes)
     }

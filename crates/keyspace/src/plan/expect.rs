@@ -26,7 +26,6 @@ const ELEMENTS_MIN: u64 = 8192;
 impl Keyspace {
     /// Hints to the engine that `commands` come next. This is worthwhile for up to [`EXPECTED_MAX`]
     /// keys, and never changes a reply.
-    #[expect(single_use_lifetimes, reason = "a lifetime can't be left out within `impl Trait`")]
     pub fn expect<'a>(&self, commands: impl Iterator<Item = Upcoming<'a>>) {
         let mut commands = commands.take(EXPECTED_MAX).filter(|(db, ..)| *db < DATABASES);
         let Some(first) = commands.next() else { return };

@@ -40,7 +40,6 @@ impl Eviction {
     }
 
     /// Applies pairs of setting name and value; `None` if one of them is invalid.
-    #[expect(single_use_lifetimes, reason = "a lifetime can't be left out within `impl Trait`")]
     pub(crate) fn set<'a>(&mut self, mut words: impl Iterator<Item = &'a [u8]>) -> Option<()> {
         while let Some(name) = words.next() {
             match (str::from_utf8(name).ok()?, words.next()?) {

@@ -128,7 +128,7 @@ pub(crate) fn elements(
         let mut matched = Ok(());
         next =
             all.page(cursor, options.count, &mut |name, value| match options.matches(on, name) {
-                Ok(true) => take(name, Some(value).filter(|_| !options.only_names), &mut found),
+                Ok(true) => take(name, (!options.only_names).then_some(value), &mut found),
                 Ok(false) => {}
                 Err(error) => matched = Err(error),
             })?;

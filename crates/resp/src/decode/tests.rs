@@ -86,7 +86,7 @@ fn protocol_errors_have_redis_own_words() {
         (b"PING \"abc\r\n", "unbalanced quotes in request"),
         (b"PING \"a\"b\r\n", "unbalanced quotes in request"),
         (&[b'a'; 70_000], "too big inline request"),
-        (&[[b'*'].as_slice(), &[b'1'; 70_000]].concat(), "too big mbulk count string"),
+        (&[b"*".as_slice(), &[b'1'; 70_000]].concat(), "too big mbulk count string"),
         (&[b"*1\r\n$".as_slice(), &[b'1'; 70_000]].concat(), "too big bulk count string"),
     ];
     for (input, text) in cases {

@@ -168,7 +168,7 @@ impl Session {
         match (self.env.rng.below(12), self.seen.get(&key)) {
             (0..=2, _) => Command::Put { key, value, condition, name: None },
             (3..=5, _) => {
-                let name = Some(name).filter(|_| self.clients.names);
+                let name = self.clients.names.then_some(name);
                 Command::Put { key, value, condition, name }
             }
             (6, Some(revision)) => Command::Remove(key, *revision),

@@ -44,7 +44,7 @@ pub(super) fn cut(
             links.retain(|(from, to)| if hears { *from == host } else { *to == host });
         }
         FaultKind::Split | FaultKind::Bridge => {
-            let bridge = Some(host).filter(|_| kind == FaultKind::Bridge);
+            let bridge = (kind == FaultKind::Bridge).then_some(host);
             let left: Vec<HostId> = hosts.iter().copied().filter(|_| chance.one_in(2)).collect();
             links.retain(|(from, to)| {
                 let crosses = left.contains(from) != left.contains(to);

@@ -533,7 +533,7 @@ impl Drawing<'_> {
                 }
             }
             FaultKind::Transfer => {
-                let to = Some(host).filter(|_| self.chance.one_in(2));
+                let to = self.chance.one_in(2).then_some(host);
                 self.add(at, Act::Order(Order::Transfer(to)));
             }
             FaultKind::SucceedNode => {

@@ -36,7 +36,7 @@ fn play(seed: u64, engine: EngineKind, shards: u16) -> Vec<String> {
         assert_eq!(sim.ask(1, &rules).0, ok());
         let written = Rc::new(Cell::new(0));
         for addr in sim.cluster.addresses() {
-            let (addr, user, written) = (addr.clone(), user.clone(), Rc::clone(&written));
+            let (user, written) = (user.clone(), Rc::clone(&written));
             let host = sim.world.add_host("a user");
             sim.world.start(host, move |env| -> Task {
                 Box::pin(async move {

@@ -119,7 +119,8 @@ fn find(bytes: &[u8], is_set: bool, range: &RangeInclusive<usize>) -> Option<usi
     let (at, byte) = if head == 0 {
         let without = [if is_set { 0 } else { 0xff }; STRIDE];
         let rest = bytes.get(first + 1..=last)?;
-        let passed = rest.chunks_exact(STRIDE).take_while(|chunk| *chunk == without).count();
+        let passed =
+            rest.as_chunks::<STRIDE>().0.iter().take_while(|chunk| **chunk == without).count();
         let mut rest = rest.iter().enumerate().skip(passed * STRIDE);
         rest.find_map(|(at, byte)| Some((first + 1 + at, wanted(*byte))).filter(|it| it.1 != 0))?
     } else {

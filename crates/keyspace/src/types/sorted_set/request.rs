@@ -48,7 +48,7 @@ impl Bound<'_> {
         while from < to {
             let (middle, mut member) = (from + (to - from) / 2, None);
             Slice::from_end(Direction::Up, middle, 1).visit(set, &mut |name, score| {
-                member = Some(order::place(score, name)).filter(|_| !is_passed(name));
+                member = (!is_passed(name)).then(|| order::place(score, name));
             })?;
             match member {
                 Some(place) => (to, found) = (middle, place),

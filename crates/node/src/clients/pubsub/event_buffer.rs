@@ -101,7 +101,6 @@ impl EventBuffer {
     }
 
     /// Buffers the keyspace events of the log entry at `index`.
-    #[expect(single_use_lifetimes, reason = "it can't be left out in `impl Trait`")]
     pub(super) fn add<'a>(
         &mut self,
         index: Index,

@@ -259,7 +259,7 @@ impl MemberProgress {
             // A member accepts no entries while it installs its snapshot, so that time says nothing
             // about its speed.
             let installs = progress.snapshot && sample.sent_bytes.is_none();
-            self.compare_speed(group, Some(sample).filter(|_| !installs));
+            self.compare_speed(group, (!installs).then_some(sample));
         } else {
             self.since = None;
         }
