@@ -24,9 +24,10 @@ const FIXED: &str = "background_thread:true,max_background_threads:1,dirty_decay
 /// Hosts with at most this much memory use a single arena. Memory freed in one arena is unavailable
 /// to the others, and on small hosts that matters more than lock contention.
 const LITTLE_MEMORY_BYTES: u64 = 1 << 30;
-/// Without the threshold of 0, allocations of 8 MiB or more would get a second arena. The buffer
-/// that reads a log segment at a start could then not be reused for the data.
-const ONE_ARENA: &str = "narenas:1,oversize_threshold:0";
+/// The last two options let the data reuse the buffer that reads a log segment at a start.
+/// Otherwise an allocation of 8 MiB or more gets a second arena, and a free extent is not split for
+/// a request that is more than 64 times smaller.
+const ONE_ARENA: &str = "narenas:1,oversize_threshold:0,lg_extent_max_active_fit:30";
 const ARENAS: &str = "narenas:4";
 /// Without this file, the kernel has no huge pages.
 const HUGE_PAGES_POLICY: &str = "/sys/kernel/mm/transparent_hugepage/enabled";
@@ -130,24 +131,21 @@ mod tests {
 
     #[test]
     fn threads_share_an_arena_only_where_memory_is_small() {
-        assert_eq!(added(1 << 30, "", ""), ",narenas:1,oversize_threshold:0");
+        assert_eq!(added(1 << 30, "", ""), format!(",{ONE_ARENA}"));
         assert_eq!(added(2 << 30, "", ""), ",narenas:4");
     }
 
     #[test]
     fn huge_pages_are_requested_only_under_the_madvise_policy() {
-        assert_eq!(added(0, ON_REQUEST, ""), ",narenas:1,oversize_threshold:0,thp:always");
+        assert_eq!(added(0, ON_REQUEST, ""), format!(",{ONE_ARENA},thp:always"));
         for policy in ["[always] madvise never\n", "always madvise [never]\n"] {
-            assert_eq!(added(0, policy, ""), ",narenas:1,oversize_threshold:0", "{policy}");
+            assert_eq!(added(0, policy, ""), format!(",{ONE_ARENA}"), "{policy}");
         }
     }
 
     #[test]
     fn user_options_take_precedence_and_the_process_restarts_only_once() {
-        assert_eq!(
-            added(0, ON_REQUEST, "thp:never"),
-            ",narenas:1,oversize_threshold:0,thp:always,thp:never"
-        );
+        assert_eq!(added(0, ON_REQUEST, "thp:never"), format!(",{ONE_ARENA},thp:always,thp:never"));
         let first = options(0, ON_REQUEST, OsStr::new("thp:never")).unwrap();
         assert_eq!(options(0, ON_REQUEST, &first), None);
     }
