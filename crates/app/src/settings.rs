@@ -347,7 +347,9 @@ fn filter(text: &str) -> Result<EnvFilter, String> {
     // directive for a crate wins.
     let of_node = parts.iter().filter_map(|part| part.strip_prefix("quorate_node="));
     let replica: String = of_node.map(|level| format!("quorate_replica={level},")).collect();
-    let parsed = EnvFilter::builder().parse(format!("{base}{replica}{}", parts.join(",")));
+    // The tree warns about small cache shards at each start, which partitioned filters don't mind.
+    let quiet = "lsm_tree::tree=error";
+    let parsed = EnvFilter::builder().parse(format!("{base}{replica}{},{quiet}", parts.join(",")));
     parsed.map_err(|_| advice_on_levels())
 }
 

@@ -13,8 +13,7 @@
 //!
 //! An empty state is always a new directory, because `clear()` can break the tree or bring data
 //! back (lsm-tree#286, fjall#287, fjall#241). Before version 3.1.10, a compaction could also bring
-//! old values back. The tree neither verifies its manifest's checksum nor syncs the directory of
-//! separated values, so the engine does both.
+//! old values back. The tree does not verify its manifest's checksum, so the engine does.
 //!
 //! Merging more runs at once would write slightly less, but make startup much slower. In a model,
 //! levels that grow by a factor of 4 instead of 10 wrote 17 % less up to 10 GB, but used more space
@@ -480,7 +479,7 @@ impl Base {
             point::arrive("flush", Moment::Half);
             let finished = ingestion.finish().map_err(told);
             self.renew_tables(tree);
-            finished.and_then(|()| Ok(self.home.sync_separated()?))
+            finished
         });
         if flushed.is_ok() {
             self.waste().suspected += replaced;
@@ -518,7 +517,6 @@ impl Base {
             let is_changed = internals::version(tree) != before;
             if is_changed {
                 self.renew_tables(tree);
-                self.home.sync_separated()?;
             }
             self.forget_versions(tree)?;
             compacted?;

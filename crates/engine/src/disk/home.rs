@@ -208,12 +208,6 @@ impl StateDir {
         self.dir.join(format!("whole-{}", self.number))
     }
 
-    /// Makes the names of the files with separated values durable. The tree syncs these files, but
-    /// not their directory. Call it before the log is cut or older files are removed.
-    pub(super) fn sync_separated(&self) -> io::Result<()> {
-        sync_dir(&self.path().join(super::internals::BLOBS_FOLDER))
-    }
-
     fn lock_note(&self) -> std::sync::MutexGuard<'_, Vec<u8>> {
         self.note.lock().unwrap_or_else(std::sync::PoisonError::into_inner)
     }

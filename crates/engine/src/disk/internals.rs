@@ -13,7 +13,6 @@ pub(super) mod unchecked;
 use std::path::Path;
 
 use lsm_tree::blob_tree::FragmentationMap;
-pub(super) use lsm_tree::file::BLOBS_FOLDER;
 use lsm_tree::{AbstractTree as _, AnyTree, BlobFile, SeqNo};
 
 pub(super) use self::tables::Tables;
