@@ -101,6 +101,11 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} is using over 90% of its memory limit. At the limit, writes that add data will be rejected."
+      - alert: QuorateBuffersFull
+        expr: max by (job, namespace, kind, members) (quorate_alarm{kind="buffers-full"}) == 1
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.members }} refused blocking commands or subscriptions for lack of memory. Raise `max-memory`."
       - alert: QuorateDiskFillingUp
         expr: predict_linear(quorate_disk_free_bytes[1h], 4 * 3600) < 0
         for: 15m

@@ -177,6 +177,14 @@ tests:
       - expr: count by (job) (ALERTS{alertname="QuorateBackupOnDataVolume", alertstate="firing"})
         eval_time: 10m
         exp_samples: [{labels: '{job="bad"}', value: 1}]
+  - interval: 1m
+    input_series:
+      - {series: 'quorate_alarm{job="bad", kind="buffers-full", members="n1"}', values: "1x5"}
+      - {series: 'quorate_alarm{job="good", kind="buffers-full"}', values: "0x5"}
+    promql_expr_test:
+      - expr: count by (job) (ALERTS{alertname="QuorateBuffersFull", alertstate="firing"})
+        eval_time: 2m
+        exp_samples: [{labels: '{job="bad"}', value: 1}]
   # Under Kubernetes, a job has the same name in every namespace, and a new pod has a new address.
   - interval: 1m
     input_series:
