@@ -163,9 +163,20 @@ pub(crate) async fn subscribe(
 /// cancels the subscription because too many messages are unread.
 pub(crate) async fn relay(
     mut subscriber: Box<dyn Subscriber>,
+    topics: &[Topic],
     messages: mpsc::Sender<Result<Message, Error>>,
 ) {
     loop {
+        // A cancelled subscription must end even if the application never reads again.
+        let mut reserved = pin!(messages.reserve());
+        let permit = poll_fn(|cx| {
+            subscriber.wake(cx.waker());
+            if subscriber.is_cut_off() {
+                return Poll::Ready(None);
+            }
+            reserved.as_mut().poll(cx).map(Result::ok)
+        });
+        let Some(permit) = permit.await else { break };
         let mut gone = pin!(messages.closed());
         let next = poll_fn(|cx| {
             subscriber.wake(cx.waker());
@@ -177,12 +188,13 @@ pub(crate) async fn relay(
         });
         let Some(Delivery { message, pattern }) = next.await else { break };
         let channel = message.topic.name.clone();
-        let message = Message { channel, pattern, payload: message.payload.clone() };
-        if messages.send(Ok(message)).await.is_err() {
-            return;
-        }
+        permit.send(Ok(Message { channel, pattern, payload: message.payload.clone() }));
     }
     if subscriber.is_cut_off() {
+        subscriber.unsubscribe(topics);
+        // The subscriber lives until the application has read the channel. Otherwise the node would
+        // blame the messages in the channel on other subscribers.
+        drop(messages.reserve_many(ON_THE_WAY_MAX).await);
         let reason = "the node cancelled the subscription because too many messages were \
                       unread; subscribe again and read messages faster"
             .into();

@@ -147,8 +147,8 @@ pub(crate) async fn serve(
                 let result = quorate_env::timeout(&env, timeout, subscribing).await;
                 match result.unwrap_or_else(timed_out) {
                     Ok(subscriber) => {
-                        drop((answer.send(Ok(())), api, topics));
-                        relay(subscriber, messages).await;
+                        drop((answer.send(Ok(())), api));
+                        relay(subscriber, &topics, messages).await;
                     }
                     Err(refusal) => drop(answer.send(Err(refusal.into()))),
                 }

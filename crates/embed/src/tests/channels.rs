@@ -71,12 +71,31 @@ fn a_subscription_that_is_not_read_ends_with_a_reason() {
         let payload = vec![b'x'; 1 << 20];
         // Publish until the node cancels the idle subscription. Messages in transit to the
         // subscriber's thread count towards the backlog limit.
-        while store.publish("a", &payload).await != Ok(0) {}
+        let is_cancelled = (0..500).any(|_| store.blocking().publish("a", &payload) == Ok(0));
+        assert!(is_cancelled);
         let end = loop {
             if let Err(end) = idle.next().await {
                 break end;
             }
         };
         assert_eq!(end.kind(), ErrorKind::Overloaded);
+    });
+}
+
+#[test]
+fn the_messages_of_a_cancelled_subscription_do_not_end_other_subscriptions() {
+    run(async {
+        let node =
+            crate::Builder::new("n1").in_memory().max_memory(64 << 20).start().await.unwrap();
+        let store = node.store();
+        let _idle = store.subscribe(["a"]).await.unwrap();
+        let mut reader = store.subscribe(["a"]).await.unwrap();
+        let payload = vec![b'x'; 1 << 20];
+        let mut receivers = Vec::new();
+        for _ in 0..100 {
+            receivers.push(store.publish("a", &payload).await.unwrap());
+            assert_eq!(reader.next().await.unwrap().payload.len(), payload.len());
+        }
+        assert_eq!((receivers[0], receivers[99]), (2, 1));
     });
 }
