@@ -605,7 +605,9 @@ mod tests {
             ("info, quorate_node=debug", "quorate_replica=debug,quorate_node=debug,info"),
             ("quorate_consensus::log=trace", "quorate_consensus::log=trace,info"),
         ] {
-            assert_eq!(filter(text).unwrap().to_string(), shown, "{text}");
+            let filter = filter(text).unwrap().to_string();
+            assert_eq!(filter.replace("lsm_tree::tree=error,", ""), shown, "{text}");
+            assert!(filter.contains("lsm_tree::tree=error"), "{filter}");
         }
     }
 

@@ -197,7 +197,7 @@ impl Account {
     pub fn check_lasting(&self, bytes: usize) -> Result<(), Error> {
         let pool = &self.pool;
         if pool.used() + bytes <= pool.limit()
-            || self.stays_below(pool.ceiling().saturating_sub(bytes), bytes)
+            || pool.ceiling().checked_sub(bytes).is_some_and(|load| self.stays_below(load, bytes))
         {
             return Ok(());
         }

@@ -82,14 +82,14 @@ fn a_transaction_with_very_many_watched_keys_is_long() {
 fn blocking_commands_that_come_together_do_not_exceed_the_memory_for_them() {
     let mut world = ReplicaFixture::new();
     world.pass_ms(1500);
-    // Each of these commands uses nearly a sixteenth of the memory for blocked commands.
+    // Each of these commands uses about 4 MB, so the ceiling of the pool, 256 MiB, holds 65.
     let words = [&["BLPOP"][..], &["k"; 16_000], &["0"]].concat();
-    for client in 0..18 {
+    for client in 0..67 {
         world.speak_as(&format!("c{client}"));
         world.submit(words.clone());
     }
     world.settle();
-    let refused = world.shown.matches("memory limit for blocked commands").count();
+    let refused = world.shown.matches("no memory for more blocked commands").count();
     assert_eq!(refused, 2, "{}", world.shown);
 }
 

@@ -147,7 +147,7 @@ fn settings() -> Settings {
         scrub_every: Duration::from_secs(86_400),
         patience: Duration::from_secs(3),
         txn_limits: quorate_api::versioned::TxnLimits::DEFAULT,
-        buffers: quorate_api::buffers::Pool::default(),
+        buffers: quorate_api::buffers::Pool::with_limit(quorate_api::limits::BUFFER_POOL_BYTES_MIN),
         ledger: quorate_api::load::Ledger::default(),
     }
 }
