@@ -77,6 +77,9 @@ struct Play {
     /// The model's peak size in this round. Memory that a write frees counts only from the next
     /// entry on, and that of a whole list only after background cleanup has removed it.
     peak: u64,
+    /// The part of the model's dropped bytes that stems from the previous round. Cleanup starts at
+    /// the leader's next tick, which can be later than the start of the next round.
+    carried: u64,
     /// The model's minimum size in this round.
     low: u64,
     /// The size at which the reserve begins. This is the memory limit, unless a single entry may
@@ -200,7 +203,8 @@ impl Play {
     fn judge(&mut self, requests: &[Request], replies: &[Frame]) -> Verdict {
         self.sim.run_for(Duration::from_millis(60));
         let mut requests = requests.iter().zip(replies);
-        (self.peak, self.low, self.model.dropped) = (0, u64::MAX, 0);
+        self.carried = self.model.dropped - self.carried;
+        (self.peak, self.low, self.model.dropped) = (0, u64::MAX, self.carried);
         loop {
             let (used, written) = (self.model.used(), self.model.written);
             self.note(used + self.model.dropped);
@@ -324,6 +328,7 @@ fn play(seed: u64) -> Verdict {
         blocked,
         names: 0,
         peak: 0,
+        carried: 0,
         low: 0,
         reserve_from: LIMIT,
         large_in,
