@@ -81,7 +81,8 @@ fn a_follower_serves_no_stranger_before_it_has_replayed_the_stored_password() {
     }
     let mut cluster = Cluster::with_flags(3, ENGINES[0]);
     let (leader, follower) = (cluster.leader(), cluster.followers()[0]);
-    for n in 0..12 {
+    // The replay must last longer than the search for the leader.
+    for n in 0..50 {
         cluster.tell(leader, &["SET", &format!("k{n}"), &"v".repeat(1 << 20)]);
     }
     cluster.tell(leader, &["ACL", "SETUSER", "default", ">stored"]);
@@ -93,13 +94,13 @@ fn a_follower_serves_no_stranger_before_it_has_replayed_the_stored_password() {
     let addr = cluster.addr(follower);
     let error_of = |request: &[&[&str]]| -> Result<String, String> {
         let mut link = connect(addr).map_err(|error| error.to_string())?;
+        link.set_read_timeout(Some(LONG)).unwrap();
         let results = Vec::from_iter(request.iter().map(|words| command(words).exec(&mut link)));
         Ok(results.last().unwrap().as_ref().expect_err("a stranger was served").to_string())
     };
-    for request in [&[&["READONLY"][..], &["STRLEN", "k0"]][..], &[&["CLIENT", "LIST"]]] {
-        until("the follower requires the password", LONG, || {
-            let error = error_of(request)?;
-            if error.contains("NOAUTH") { Ok(()) } else { Err(error) }
-        });
-    }
+    // This command waits during the loading, and is the first that the follower runs afterwards.
+    let error = until("the follower answers", LONG, || error_of(&[&["CONFIG", "GET", "dir"]]));
+    assert!(error.contains("NOAUTH"), "{error}");
+    let error = error_of(&[&["READONLY"], &["STRLEN", "k0"]]).unwrap();
+    assert!(error.contains("NOAUTH"), "{error}");
 }

@@ -182,7 +182,7 @@ impl AuthState {
 impl Session {
     /// Makes `who` the connection's user.
     pub(crate) fn speak_for(&mut self, who: AuthUser) {
-        let version = self.server.users_version.get();
+        let version = self.server.users_version();
         let is_free = match &who {
             AuthUser::Stranger => false,
             AuthUser::Implied | AuthUser::Unlocked => true,
@@ -227,7 +227,7 @@ impl Session {
     /// connection must close, for example because its user was deleted, its login was invalid, or
     /// one of its subscriptions is now forbidden.
     pub(crate) fn renew_access(&mut self) -> bool {
-        if self.access.seen == self.server.users_version.get() {
+        if self.access.seen == self.server.users_version() {
             return true;
         }
         let users = self.server.users();
@@ -300,9 +300,6 @@ impl Session {
     /// Confirms the login once the node has caught up with the leader. As in Redis, a confirmed
     /// login stays valid even if its password is removed later.
     pub(crate) fn confirm_login(&mut self) {
-        // Order matters: `is_loading` subscribes the server to ACL changes once loading has
-        // finished, and `renew_access` must see those changes.
-        self.server.is_loading();
         if !self.renew_access() {
             return self.end_access();
         }

@@ -309,6 +309,14 @@ impl PerThreadServer {
         self.loading.get()
     }
 
+    /// Returns a number that changes with the ACL users. The end of loading is such a change, and
+    /// `is_loading` detects it, so no command runs with the permissions from before the loading.
+    #[inline]
+    pub(crate) fn users_version(&self) -> u64 {
+        self.is_loading();
+        self.users_version.get()
+    }
+
     /// Subscribes to changes of the ACL users.
     fn follow_users(&self) {
         let (roster, me) = (self.api().roster(), Weak::clone(&self.me));

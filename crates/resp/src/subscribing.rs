@@ -75,7 +75,7 @@ impl Session {
             next: 1,
             added: Vec::new(),
             confirmations: Vec::new(),
-            users_version: self.server.users_version.get(),
+            users_version: self.server.users_version(),
         }));
     }
 
@@ -148,7 +148,7 @@ impl Session {
         self.confirm(command, &told);
         let (args, is_done) = (command.args.as_args(), !command.has_names_left());
         if is_done
-            && command.users_version != self.server.users_version.get()
+            && command.users_version != self.server.users_version()
             && let Some(denied) = self.access.denial(spec, args)
         {
             self.note_denied(denied, spec, args);

@@ -258,7 +258,7 @@ impl Session {
     /// Removes the keys that the user may not access, so that BCAST does not reveal their names.
     fn visible(&self, invalidation: Invalidation) -> Option<Invalidation> {
         let Invalidation::Keys(keys) = &invalidation else { return Some(invalidation) };
-        if self.access.is_free(self.server.users_version.get()) {
+        if self.access.is_free(self.server.users_version()) {
             return Some(invalidation);
         }
         let mut known = keys.names().iter().filter(|key| self.access.may_know(key)).peekable();

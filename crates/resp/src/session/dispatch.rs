@@ -51,9 +51,7 @@ impl Session {
             && self.replying == ReplyMode::On
             && !self.only_listens()
             && !self.server.is_loading()
-            // Order matters: check for loading first, because `users_version` changes when loading
-            // ends.
-            && self.access.is_free(self.server.users_version.get())
+            && self.access.is_free(self.server.users_version())
         {
             self.profile.command.set(Some(spec));
             let of = CommandStatsIndex::command(spec);
