@@ -347,9 +347,7 @@ fn filter(text: &str) -> Result<EnvFilter, String> {
     // directive for a crate wins.
     let of_node = parts.iter().filter_map(|part| part.strip_prefix("quorate_node="));
     let replica: String = of_node.map(|level| format!("quorate_replica={level},")).collect();
-    // The tree warns about small cache shards at each start, which partitioned filters don't mind.
-    let quiet = "lsm_tree::tree=error";
-    let parsed = EnvFilter::builder().parse(format!("{base}{replica}{},{quiet}", parts.join(",")));
+    let parsed = EnvFilter::builder().parse(format!("{base}{replica}{}", parts.join(",")));
     parsed.map_err(|_| advice_on_levels())
 }
 
@@ -605,9 +603,7 @@ mod tests {
             ("info, quorate_node=debug", "quorate_replica=debug,quorate_node=debug,info"),
             ("quorate_consensus::log=trace", "quorate_consensus::log=trace,info"),
         ] {
-            let filter = filter(text).unwrap().to_string();
-            assert_eq!(filter.replace("lsm_tree::tree=error,", ""), shown, "{text}");
-            assert!(filter.contains("lsm_tree::tree=error"), "{filter}");
+            assert_eq!(filter(text).unwrap().to_string(), shown, "{text}");
         }
     }
 
