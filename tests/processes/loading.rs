@@ -87,20 +87,22 @@ fn a_follower_serves_no_stranger_before_it_has_replayed_the_stored_password() {
     }
     cluster.tell(leader, &["ACL", "SETUSER", "default", ">stored"]);
     wait_until_serving(&cluster, follower, "stored");
-    cluster.kill(&[follower]);
     cluster.recipe_mut(follower).wrapper = SLOWLY.map(str::to_owned).to_vec();
-    cluster.restart(follower);
 
-    let addr = cluster.addr(follower);
+    let addr = cluster.addr(follower).to_owned();
     let error_of = |request: &[&[&str]]| -> Result<String, String> {
-        let mut link = connect(addr).map_err(|error| error.to_string())?;
+        let mut link = connect(&addr).map_err(|error| error.to_string())?;
         link.set_read_timeout(Some(LONG)).unwrap();
         let results = Vec::from_iter(request.iter().map(|words| command(words).exec(&mut link)));
         Ok(results.last().unwrap().as_ref().expect_err("a stranger was served").to_string())
     };
-    // This command waits during the loading, and is the first that the follower runs afterwards.
-    let error = until("the follower answers", LONG, || error_of(&[&["CONFIG", "GET", "dir"]]));
-    assert!(error.contains("NOAUTH"), "{error}");
-    let error = error_of(&[&["READONLY"], &["STRLEN", "k0"]]).unwrap();
-    assert!(error.contains("NOAUTH"), "{error}");
+    // Each request gets its own start, so that it is also the first request after the loading.
+    for request in [&[&["CONFIG", "GET", "dir"][..]][..], &[&["READONLY"], &["STRLEN", "k0"]]] {
+        cluster.kill(&[follower]);
+        cluster.restart(follower);
+        until("the follower requires the password", LONG, || {
+            let error = error_of(request)?;
+            if error.contains("NOAUTH") { Ok(()) } else { Err(error) }
+        });
+    }
 }
