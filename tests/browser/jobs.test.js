@@ -17,7 +17,13 @@ const node = await new Node({ after }, "n1", ["--bootstrap"])
   .start()
   .answers("readyz");
 await node.run(["ACL", "SETUSER", "reader", "on", ">reads", "%R~*", "+@read", "+info"]);
-beforeEach(() => node.run(["FLUSHALL"], ...commands));
+const RUNNING = commands.find((/** @type {string[]} */ it) => it[1] === "rq:wip:reports")[3];
+/** The recorded expiry times have passed. */
+const UNEXPIRED = [
+  ["ZADD", "rq:wip:reports", "+inf", RUNNING],
+  ["ZADD", "rq:failed:reports", "+inf", "ratio"],
+];
+beforeEach(() => node.run(["FLUSHALL"], ...commands, ...UNEXPIRED));
 
 /** The user cannot write, which proves that the lists only read. */
 const openQueues = (/** @type {import("node:test").TestContext} */ t) =>
@@ -92,7 +98,7 @@ test("large, malformed and deleted jobs do not hide the other jobs", async (t) =
 });
 
 test("a user who may read only some keys sees the rest, and causes few denials", async (t) => {
-  const keys = ["rq:failed:*", "rq:job:*", "bull:video:wait", "bull:video:paused"];
+  const keys = ["rq:failed:*", "rq:wip:*", "rq:job:*", "bull:video:wait", "bull:video:paused"];
   const rules = ["on", ">reads", "+@read", "+info", ...keys.map((it) => `%R~${it}`)];
   await node.run(["ACL", "SETUSER", "partial", ...rules], ["ACL", "LOG", "RESET"]);
   const httpCredentials = { username: "partial", password: "reads" };
@@ -220,4 +226,43 @@ During handling of the above exception, another exception occurred:
     const error = await page.locator('[data-title="Error"]').innerText();
     assert.equal(error, "ExceptionGroup: uploads failed (1 sub-exception)");
   }
+});
+
+test("RQ's expired entries are not counted, and the job of a dead worker has failed", async (t) => {
+  const page = await openQueues(t);
+  const counts = (/** @type {string} */ name) =>
+    card(page, "RQ").getByRole("row", { name, exact: true }).waitFor();
+  await node.run(["ZADD", "rq:finished:reports", "+inf", "sum"]);
+  await counts("reports 1 1 0 0 1 1 0");
+  const past = Math.floor(Date.now() / 1000) - 1;
+  await node.run(
+    ["ZADD", "rq:finished:reports", past, "sum"],
+    ["ZADD", "rq:failed:reports", past, "expired", -1, "monthly"],
+    ["ZADD", "rq:wip:reports", past, RUNNING],
+  );
+  await counts("reports 1 0 0 0 0 3 0");
+  assert.match(
+    (await list(page, "RQ:failed:reports")).join("\n"),
+    /^reports.build running .*worker has died.*\noperator.truediv ratio .*\nreports.build monthly .*$/,
+  );
+  await checkLooks(page, "jobs-abandoned");
+});
+
+test("new queues appear without a manual search, with the permissions that the manual names", async (t) => {
+  await node.run(["ACL", "SETUSER", "least", "on", ">reads", "%R~*", "+@read", "+select"]);
+  const httpCredentials = { username: "least", password: "reads" };
+  const page = await open(t, `${node.url}#/queues/2`, {
+    httpCredentials,
+    failures: /status of 403/,
+  });
+  await sees(page, "No lists or streams found.");
+  const inDatabase = (/** @type {unknown[][]} */ ...commands) =>
+    node.ask("v1/commands", { method: "POST", body: JSON.stringify({ db: 2, commands }) });
+  await inDatabase(["SADD", "rq:queues", "rq:queue:new"], ["RPUSH", "rq:queue:new", "a"]);
+  await card(page, "RQ").getByRole("row", { name: "new 1 0" }).waitFor();
+  await inDatabase(["RPUSH", "later", "a"]);
+  await page.getByRole("row", { name: "later list 1" }).waitFor();
+  assert.equal(await card(page, "Lists and streams").locator("tbody tr").count(), 2);
+  await inDatabase(["DEL", "later"]);
+  await page.getByRole("row", { name: "later list" }).waitFor({ state: "detached" });
 });

@@ -392,7 +392,7 @@ test("large values and collections are read in parts", async (t) => {
 });
 
 /** @param {number} number */
-const members = (number) => Array.from({ length: number }, (_, at) => [at, `job ${at}`]).flat();
+const members = (number) => Array.from({ length: number }, (_, at) => ["+inf", `job ${at}`]).flat();
 
 /** Keys as BullMQ 6, Sidekiq 6, Celery 5 and RQ 3 write them, and one that only looks like it. */
 const JOBS = [

@@ -7,7 +7,7 @@ import { groupsOf, groupTable } from "./keys/groups.js";
 import { TypeBadge } from "./keys/types.js";
 import { Bar, Card, DatabaseChoice, Empty, Heading, loaded, table } from "./parts.js";
 import { link } from "./place.js";
-import { Poll } from "./poll.js";
+import { Poll, REST_FACTOR } from "./poll.js";
 import { Jobs } from "./queues/jobs.js";
 import { LIBRARIES } from "./queues/libraries.js";
 import { JobList } from "./queues/list.js";
@@ -24,28 +24,38 @@ import { Component, html } from "./view.js";
 const SHOWN_MAX = 200;
 /** How long the search goes on before the page shows what it has. */
 const SEARCH_MS = 1000;
+/** The shortest pause before the search for new queues is repeated. */
+const PAUSE_MS = 3000;
+const TYPES = ["list", "stream"];
 
-/** No index has the keys by type, so all keys are read once, while the page shows what is found. */
+/** No index has the keys by type, so a search reads all keys, while the page shows what is found. */
 class Search {
   /** @type {Found[]} */
   found = [];
   /** @type {Map<string, Bytes | null>} Where it goes on, for the types that are not done. */
-  cursors = new Map([
-    ["list", null],
-    ["stream", null],
-  ]);
-  isCut = false;
+  cursors = new Map(TYPES.map((type) => [type, null]));
   /** Each refusal is an audit record, so one is enough. */
   maySeeGroups = true;
+  maySeeLengths = true;
+
+  /** @param {Queue[]} queues The latest lengths. A list without elements no longer exists. */
+  restart(queues) {
+    if (!this.maySeeLengths) return;
+    this.found = queues.filter((it) => it.length > 0 || it.type === "stream");
+    this.cursors = new Map(TYPES.map((type) => [type, null]));
+  }
 
   /** @param {number} db */
   async step(db) {
     for (const [type, after] of [...this.cursors]) {
       /** @type {import("./api.js").KeyPage} */
-      const { keys, next } = await get("v1/keys", { db, type, after, limit: 1000 });
-      const left = SHOWN_MAX - this.found.filter((it) => it.type === type).length;
+      const { keys: all, next } = await get("v1/keys", { db, type, after, limit: 1000 });
+      const known = new Set(
+        this.found.filter((it) => it.type === type).map((it) => percentEncoded(it.key)),
+      );
+      const keys = all.filter((it) => !known.has(percentEncoded(it.key)));
+      const left = SHOWN_MAX - known.size;
       this.found.push(...keys.slice(0, left).map(({ key }) => ({ key, type })));
-      this.isCut ||= keys.length > left;
       if (next === null || keys.length > left) this.cursors.delete(type);
       else this.cursors.set(type, next);
     }
@@ -65,6 +75,7 @@ class Search {
     const replies = await query(commands, { db }, /^(WRONGTYPE|NOPERM|ERR no such key)/);
     const groups = new Map(streams.map((it, at) => [it, replies[found.length + at]]));
     this.maySeeGroups &&= ![...groups.values()].some((it) => it.error?.startsWith("NOPERM"));
+    this.maySeeLengths &&= !found.some((_, at) => replies[at].error?.startsWith("NOPERM"));
     const queues = found.map((it, at) => ({
       ...it,
       length: replies[at],
@@ -81,6 +92,10 @@ class Search {
 class Tables extends Component {
   search = new Search();
   jobs = LIBRARIES.map((library) => new Jobs(library, this.props.db));
+  began = Date.now();
+  /** When the next search is due; `null` during a search. */
+  due = /** @type {number | null} */ (null);
+  isFirst = true;
 
   isSearching = () => this.search.cursors.size > 0 || this.jobs.some((it) => !it.isDone);
 
@@ -92,12 +107,29 @@ class Tables extends Component {
       for (const library of jobs) await library.step();
     }
     for (const library of jobs) await library.measure();
-    return search.measure(props.db);
+    const queues = await search.measure(props.db);
+    if (!this.isSearching()) this.repeat(queues);
+    return queues;
   };
+
+  /**
+   * Restarts the search after a pause that grows with the size of the database.
+   *
+   * @param {Queue[]} queues
+   */
+  repeat(queues) {
+    const now = Date.now();
+    this.isFirst = false;
+    this.due ??= now + Math.max(PAUSE_MS, REST_FACTOR * (now - this.began));
+    if (now < this.due) return;
+    [this.began, this.due] = [now, null];
+    this.search.restart(queues);
+    for (const library of this.jobs) library.restart();
+  }
 
   /** @param {Queue[]} queues */
   show = (queues) => {
-    const { isCut, maySeeGroups } = this.search;
+    const { maySeeGroups } = this.search;
     const groups = queues.flatMap((it) => it.groups);
     const longest = Math.max(1, ...queues.map((it) => it.length));
     const named = (/** @type {{key: Bytes}} */ { key }) =>
@@ -111,9 +143,12 @@ class Tables extends Component {
         cell: (it) => html`<${Bar} share=${it.length / longest} />${count(it.length)}`,
       },
     ];
-    const note = this.isSearching()
+    const isFull = TYPES.some(
+      (type) => queues.filter((it) => it.type === type).length === SHOWN_MAX,
+    );
+    const note = this.isFirst
       ? "Still searching…"
-      : isCut && `Showing at most ${SHOWN_MAX} keys of each type`;
+      : isFull && `Showing at most ${SHOWN_MAX} keys of each type`;
     return html`
       ${this.jobs.map((it) => it.card())}
       <${Card} title="Consumer groups">

@@ -7,7 +7,7 @@ import { Card, table } from "../parts.js";
 import { html } from "../view.js";
 import { QUEUES_MAX, stateTitle } from "./libraries.js";
 import { jobsLink } from "./list.js";
-import { readIndex } from "./readers.js";
+import { atPresent, readIndex } from "./readers.js";
 
 /** @import {Command, KeyPage, Reply} from "../api.js" */
 /** @import {Counter, Layout, Library} from "./libraries.js" */
@@ -40,6 +40,11 @@ export class Jobs {
   constructor(library, db) {
     this.library = library;
     this.db = db;
+  }
+
+  /** Searches again, for new queues. Each refusal is an audit record, so it is not repeated. */
+  restart() {
+    this.isDone = this.isCut || this.refusal !== "";
   }
 
   /** Searches one page of keys. */
@@ -93,7 +98,7 @@ export class Jobs {
     // Each refusal is an audit record, so one is enough.
     const commands = all.filter((it) => !this.isRefused(it));
     if (commands.length === 0) return;
-    const replies = await query(commands, { db: this.db }, EXPECTED);
+    const replies = await query(commands.map(atPresent), { db: this.db }, EXPECTED);
     // Workers and rate limits come and go, so only the replies to current commands are kept.
     this.replies = new Map(all.map(idOf).map((id) => [id, this.replies.get(id)]));
     for (const [at, command] of commands.entries()) this.replies.set(idOf(command), replies[at]);

@@ -5,7 +5,8 @@ import * as readers from "./readers.js";
 /** @import {Command} from "../api.js" */
 
 /**
- * @typedef {[command: "LLEN" | "ZCARD" | "HLEN" | "SCARD", key: string]} Counter
+ * @typedef {[command: "LLEN" | "ZCARD" | "ZCOUNT" | "HLEN" | "SCARD", key: string, ...scores: string[]]} Counter
+ *   In the scores of ZCOUNT, `now` stands for the time of the request.
  *
  * @typedef {object} Indexed A state of all queues whose keys are named by the members of a set.
  * @property {string} state
@@ -113,6 +114,18 @@ const celery = {
   resultPrefix: "celery-task-meta-",
 };
 
+/**
+ * The scores of these registries are expiry times, and negative for jobs that never expire. RQ
+ * removes the expired entries before it counts, but this view only reads.
+ *
+ * @param {string} key
+ * @returns {Counter[]}
+ */
+const unexpired = (key) => [
+  ["ZCOUNT", key, "(now", "+inf"],
+  ["ZCOUNT", key, "-inf", "(0"],
+];
+
 /** @type {Library} */
 const rq = {
   name: "RQ",
@@ -121,12 +134,15 @@ const rq = {
   ask: someMembers,
   queues: (_, keys) => texts(keys).map((key) => key.replace(/^rq:queue:/, "")),
   layout(name) {
-    const others = ["deferred", "scheduled", "finished", "failed", "canceled"];
     /** @type {Layout["states"]} */
     const states = {
       queued: [["LLEN", `rq:queue:${name}`]],
-      started: [["ZCARD", `rq:wip:${name}`]],
-      ...sortedSets(others, (state) => `rq:${state}:${name}`),
+      started: unexpired(`rq:wip:${name}`),
+      ...sortedSets(["deferred", "scheduled"], (state) => `rq:${state}:${name}`),
+      finished: unexpired(`rq:finished:${name}`),
+      // The entry of a started job expires when its worker dies.
+      failed: [["ZCOUNT", `rq:wip:${name}`, "0", "now"], ...unexpired(`rq:failed:${name}`)],
+      canceled: [["ZCARD", `rq:canceled:${name}`]],
     };
     return { name, states };
   },

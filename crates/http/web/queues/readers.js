@@ -23,7 +23,7 @@ import {
  * @property {boolean} isInline True if a queue contains whole jobs instead of their IDs.
  * @property {boolean} popsRight True if workers take jobs from the end of a list.
  * @property {Record<string, number>} [scorePerMs] For each state whose scores are due times.
- * @property {(db: number, key: string, element: Bytes, isField: boolean) => Promise<Job>} read
+ * @property {(db: number, key: string, element: Bytes, state: string) => Promise<Job>} read
  *
  * @typedef {Bytes | number | null} Cursor An offset or a key; `null` for the first page.
  * @typedef {{jobs: Job[], next: Cursor, total?: number, isSample?: boolean}} Page
@@ -39,6 +39,20 @@ const RESULTS_SEARCHED_MAX = 1000;
 const INDEXED_MAX = 500;
 const NEWEST_FIRST = ["completed", "finished", "failed", "dead", "canceled"];
 const GONE = "This job no longer exists.";
+const ABANDONED =
+  "The job's worker has died. RQ's next cleanup retries the job or records its failure.";
+
+/**
+ * Replaces `now` in the scores of a counter. As in RQ, the client's clock determines what has expired.
+ *
+ * @template {import("../api.js").Command} T
+ * @param {T} command
+ */
+export function atPresent(command) {
+  const now = String(Math.floor(Date.now() / 1000));
+  const resolved = command.map((it, at) => (at > 1 ? String(it).replace(/now$/, now) : it));
+  return /** @type {T} */ (resolved);
+}
 
 const tooLarge = (/** @type {string} */ what) =>
   `Not shown, because larger than ${size(VALUE_BYTES_MAX)}: ${what}.`;
@@ -118,8 +132,8 @@ export const sidekiq = {
   isInline: true,
   popsRight: true,
   scorePerMs: { scheduled: 0.001, retries: 0.001 },
-  read(db, key, element, isField) {
-    if (!isField) return fromJson(key, element, sidekiqJob);
+  read(db, key, element, state) {
+    if (state !== "busy") return fromJson(key, element, sidekiqJob);
     // A process has one field for each busy thread. Old versions store the payload as an object.
     const id = textOf(element);
     return fromHash({ db, key, id }, [id], (it) => {
@@ -156,11 +170,13 @@ export const rq = {
   isInline: false,
   popsRight: false,
   scorePerMs: { scheduled: 0.001 },
-  read(db, key, element) {
+  read(db, key, element, state) {
     // The entry of a started job ends with the ID of its execution.
     const entry = textOf(element);
-    const id = key.startsWith("rq:wip:") ? entry.replace(/:[\da-f]{32}$/, "") : entry;
+    const isStarted = key.startsWith("rq:wip:");
+    const id = isStarted ? entry.replace(/:[\da-f]{32}$/, "") : entry;
     return fromHash({ db, key: `rq:job:${id}`, id }, RQ_FIELDS, async (fields) => {
+      if (isStarted && state === "failed") return { ...(await rqJob(fields)), note: ABANDONED };
       const hasRun = fields.ended_at || ["failed", "stopped"].includes(textOf(fields.status));
       if (!hasRun || fields.exc_info || fields.status === "finished") return rqJob(fields);
       // Current versions store the exception in a stream of results instead of `exc_info`.
@@ -208,13 +224,18 @@ export async function readIndex(db, { key, counters }) {
  * @param {{first: number, last: number}} range
  * @returns {Promise<{element: Bytes, dueMs?: number}[]>}
  */
-async function readRange({ db, reader, state }, [command, key], { first, last }) {
+async function readRange(
+  { db, reader, state },
+  [command, key, min = "-inf", max = "+inf"],
+  { first, last },
+) {
   /** @type {(...command: import("../api.js").Command) => Promise<any[]>} */
   const ask = async (...command) => (await query([command], { db }))[0];
-  if (command === "ZCARD") {
-    const sorted = NEWEST_FIRST.includes(state) ? "ZREVRANGE" : "ZRANGE";
+  if (command === "ZCARD" || command === "ZCOUNT") {
+    const scores = NEWEST_FIRST.includes(state) ? [max, min, "REV"] : [min, max];
     const perMs = reader.scorePerMs?.[state];
-    const pairs = await ask(sorted, key, first, last, "WITHSCORES");
+    const limit = ["LIMIT", first, last - first + 1];
+    const pairs = await ask("ZRANGE", key, ...scores, "BYSCORE", ...limit, "WITHSCORES");
     return pairs.map(([element, score]) => ({ element, dueMs: perMs && score.double / perMs }));
   }
   let elements;
@@ -232,7 +253,8 @@ async function readRange({ db, reader, state }, [command, key], { first, last })
  * @returns {Promise<Page>}
  */
 export async function readJobs(source, offset) {
-  const { db, reader, counters } = source;
+  const { db, reader, state } = source;
+  const counters = source.counters.map(atPresent);
   const lengths = counters.length > 0 ? await query(counters, { db }) : [];
   /** @type {(() => Promise<Job>)[]} */
   const found = [];
@@ -247,10 +269,9 @@ export async function readJobs(source, offset) {
       const first = position - start;
       const range = await readRange(source, counter, { first, last: first + step - 1 });
       for (const { element, dueMs } of range) {
-        const [command, key] = counter;
         found.push(async () => ({
           dueMs,
-          ...(await reader.read(db, key, element, command === "HLEN")),
+          ...(await reader.read(db, counter[1], element, state)),
         }));
         bytes += toArray(element).length;
       }
