@@ -1,6 +1,7 @@
 // Tests the Console, Clients, Slow log and Raft log views.
 
 import assert from "node:assert/strict";
+import { execFileSync } from "node:child_process";
 import { once } from "node:events";
 import { connect } from "node:net";
 import { after, test } from "node:test";
@@ -142,26 +143,39 @@ test("a slow command is in the slow log, and a write in the Raft log", async (t)
   await checkLooks(page, "log");
 });
 
-test("search results are listed by key, with JSON that is not escaped", async (t) => {
+test("the console prints each shape of reply as redis-cli does", async (t) => {
   await node.run(
-    "FT.CREATE orders ON JSON PREFIX 1 order: SCHEMA $.n AS n NUMERIC".split(" "),
     "FT.CREATE notes ON HASH PREFIX 1 note: SCHEMA text TEXT".split(" "),
-    ["JSON.SET", "order:1", "$", '{"n":1,"name":"<b>tea</b>"}'],
-    ["JSON.SET", "order:2", "$", '{"n":2}'],
-    ["HSET", "note:1", "text", "two\nlines"],
+    ["HSET", "note:1", "text", 'two\nlines <b>"\\\x07\b\x01'],
+    ["SET", "doctor", "two\nlines"],
+    ["RPUSH", "eleven", ..."abcdefghijk"],
+    ["ZADD", "scores", "1.5", "a", "inf", "b"],
+    ["XADD", "events", "1-1", "a", "b"],
+    ["SET", "large", "9007199254740993"],
   );
   const page = await open(t, `${node.url}#/console`);
-  const note = '1 result\n1) "note:1"\n   text: "two\\nlines"';
-  for (const [line, expected] of Object.entries({
-    "ft.search orders * limit 0 1":
-      '2 results, 1 returned\n1) "order:1"\n   $: {"n":1,"name":"<b>tea</b>"}',
-    "ft.search orders * nocontent": '2 results\n1) "order:1"\n2) "order:2"',
-    "ft.search notes nothing": "0 results",
-    "ft.search notes *": note,
-  })) {
-    assert.equal(await enter(page, line), expected);
+  for (const line of [
+    "ping",
+    "get missing",
+    "get doctor",
+    "get eleven",
+    "incrby large 0",
+    "lrange missing 0 -1",
+    "lrange eleven 0 -1",
+    "hgetall missing",
+    "hgetall note:1",
+    "mget large missing",
+    "zrange scores 0 -1 withscores",
+    "xread streams events 0",
+    "xinfo stream events",
+    "eval 'redis.setresp(3) return {true,false,{err=\"ERR no\"},{{}},{map={a={1}}}}' 0",
+    "ft.search notes nothing",
+    "ft.search notes lines withscores",
+  ]) {
+    const args = ["-3", "--no-raw", "-u", `redis://${node.addr}`];
+    const printed = execFileSync("redis-cli", args, { input: line, encoding: "utf8" });
+    // In this mode, redis-cli also prints the duration of a slow command.
+    assert.equal(await enter(page, line), printed.replace(/\n(\([\d.]+s\)\n)?$/, ""), line);
   }
-  for (const line of ["multi", "ft.search notes *"]) await enter(page, line);
-  assert.equal(await enter(page, "exec"), `1) ${note.replaceAll("\n", "\n   ")}`);
   await checkLooks(page, "console-search");
 });

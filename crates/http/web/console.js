@@ -67,8 +67,9 @@ export class Console extends Component {
     try {
       const topic = /^help(?:\s+|$)(.*)/i.exec(line.trim())?.[1];
       if (topic === undefined) {
-        const reply = await session.execute(parseLine(line), running.signal);
-        exchange.answer = shownReply(reply, line.trim());
+        const args = parseLine(line);
+        const reply = await session.execute(args, running.signal);
+        exchange.answer = shownReply(reply, args.join(" "));
         exchange.isError = reply?.error !== undefined;
       } else {
         exchange.answer = help(table.length > 0 || !topic ? table : await loadTable(), topic);

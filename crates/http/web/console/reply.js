@@ -1,7 +1,7 @@
-// Formats a Redis reply in the style of redis-cli.
+// Formats a Redis reply as `redis-cli -3` does, except that UTF-8 text is not escaped. The HTTP API
+// does not distinguish sets from arrays, or verbatim strings from other strings.
 
-import { fields } from "../api.js";
-import { quoted, shown } from "../bytes.js";
+import { quoted } from "../bytes.js";
 import { counted } from "../format.js";
 
 /** @import {Reply} from "../api.js" */
@@ -17,7 +17,7 @@ const CHARACTERS_MAX = 20_000;
  * @param {{left: number}} budget
  */
 function numbered(elements, mark, show, budget) {
-  if (elements.length === 0) return "(empty)";
+  if (elements.length === 0) return mark === "#" ? "(empty hash)" : "(empty array)";
   const width = String(elements.length).length;
   /** @type {string[]} */
   const lines = [];
@@ -31,25 +31,16 @@ function numbered(elements, mark, show, budget) {
 }
 
 /**
- * Shows the reply to FT.SEARCH as a list of keys with their fields. JSON is not escaped.
+ * Whether the value of a map's entry starts on a new line.
  *
- * @param {Record<string, Reply>} reply
- * @param {{left: number}} budget
+ * @param {Reply} reply
+ * @returns {boolean}
  */
-function searchResults({ total_results: total, results }, budget) {
-  const field = (/** @type {Reply[]} */ [name, value]) =>
-    `${shown(name)}: ${value === null ? "(nil)" : shown(value, 1000)}`;
-  const result = (/** @type {Reply} */ it) => {
-    const { id, extra_attributes: found } = fields(it);
-    const pairs = found?.map ?? [];
-    const lines = pairs.slice(0, Math.max(0, budget.left)).map(field);
-    budget.left -= lines.length;
-    return [quoted(id), ...lines, ...(lines.length < pairs.length ? ["…"] : [])].join("\n");
-  };
-  const heading = counted(total, "result");
-  if (results.length === 0) return heading;
-  const part = results.length < total ? `, ${results.length} returned` : "";
-  return `${heading}${part}\n${numbered(results, ")", result, budget)}`;
+function isMultiline(reply) {
+  const values = Array.isArray(reply)
+    ? reply
+    : (reply?.map ?? []).map((/** @type {Reply[]} */ it) => it[1]);
+  return values.length > 1 || values.some(isMultiline);
 }
 
 /**
@@ -65,10 +56,9 @@ function shownWithin(reply, budget) {
   if (Array.isArray(reply)) return numbered(reply, ")", show, budget);
   if (typeof reply === "string" || "base64" in reply)
     return quoted(reply, budget.left === ELEMENTS_MAX ? CHARACTERS_MAX : 1000);
-  if (reply.map?.some((/** @type {Reply[]} */ [name]) => name?.status === "total_results"))
-    return searchResults(fields(reply), budget);
-  if ("map" in reply)
-    return numbered(reply.map, "#", (pair) => pair.map(show).join(" => "), budget);
+  const entry = (/** @type {Reply[]} */ [name, value]) =>
+    `${show(name)} => ${isMultiline(value) ? "\n" : ""}${show(value)}`;
+  if ("map" in reply) return numbered(reply.map, "#", entry, budget);
   const [[kind, value]] = Object.entries(reply);
   return kind === "status" ? String(value) : `(${kind}) ${value}`;
 }
@@ -79,7 +69,7 @@ function shownWithin(reply, budget) {
  */
 export function shownReply(reply, command) {
   const isReport =
-    /^(INFO|LOLWUT|CLIENT (LIST|INFO)|CLUSTER (INFO|NODES)|\w+ DOCTOR|LATENCY GRAPH)\b/i.test(
+    /^(INFO|LOLWUT|CLIENT (LIST|INFO)|CLUSTER (INFO|NODES)|MEMORY (DOCTOR|MALLOC-STATS)|LATENCY (DOCTOR|GRAPH))\b/i.test(
       command,
     );
   if (!isReport || typeof reply !== "string") return shownWithin(reply, { left: ELEMENTS_MAX });
