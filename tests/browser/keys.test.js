@@ -137,7 +137,7 @@ test("a document is created and edited, and keeps its TTL and its large integers
 
 test("a string is edited, renamed, given a TTL and deleted", async (t) => {
   await leader.run(["SET", "taken", "theirs"]);
-  const page = await open(t, `${follower.url}#/keys`, { failures: /status of 412/ });
+  const page = await open(t, `${follower.url}#/keys`, { failures: /status of (404|412)/ });
   await create(page, "string", { value: "one\ntwo" });
   await click(page, "Edit");
   await confirm(page, "Save", { value: '{"id":12345678901234567890}' });
@@ -170,7 +170,7 @@ test("a string is edited, renamed, given a TTL and deleted", async (t) => {
   assert.deepEqual(await leader.run(["MGET", "free", "taken"]), [null, "theirs"]);
 });
 
-test("an edit never overwrites another's change", async (t) => {
+test("an edit overwrites another's change only on request", async (t) => {
   for (const [before, edit, field, theirs, read, expected] of /** @type {const} */ ([
     [["SET", "k", "1"], "Edit", "value", ["SET", "k", "2"], ["GET", "k"], "2"],
     [
@@ -210,6 +210,13 @@ test("an edit never overwrites another's change", async (t) => {
       await sees(page.getByRole("dialog"), "another client has modified this key");
     }
     assert.deepEqual(await leader.run([...read]), expected);
+    const isGone = theirs[0] === "DEL" || theirs[0] === "SREM";
+    const overwrite = page.getByRole("button", { name: "Overwrite" });
+    assert.equal(await overwrite.count(), isGone ? 0 : 1);
+    if (!isGone) {
+      await confirm(page, "Overwrite");
+      assert.match(JSON.stringify(await leader.run([...read])), /"9"/);
+    }
     await page.close();
   }
 });
@@ -328,7 +335,7 @@ test("the tree is paged, searched and walked by keyboard, and its folders are me
     ["MSET", ...names.flatMap((it) => [it, "v"])],
     ["MSET", "a", "1", "zone:eu:1", "2"],
   );
-  const page = await open(t, `${follower.url}#/keys`);
+  const page = await open(t, `${follower.url}#/keys`, { failures: /status of 404/ });
   await item(page, "a string").focus();
   await page.keyboard.press("ArrowDown");
   await page.keyboard.press("ArrowRight");
@@ -341,10 +348,10 @@ test("the tree is paged, searched and walked by keyboard, and its folders are me
   await page.keyboard.press("ArrowLeft");
   await until("the folder is closed", async () => (await page.getByRole("treeitem").count()) === 3);
 
-  const search = page.getByRole("searchbox");
+  const search = page.getByRole("searchbox", { name: "Search", exact: true });
   for (const [text, found] of [
     ["user:1999", 10],
-    ["*:1999[89]", 2],
+    ["*:1*9998", 1],
     ["nothing*", 0],
     ["u", 1],
   ]) {
@@ -462,4 +469,102 @@ test("queues show their states, their lengths and their groups' lag as they chan
   await page.getByRole("link", { name: "orders" }).first().click();
   await sees(chosen(page), "13 entries");
   await checkLooks(page, "keys");
+});
+
+test("a conflict shows the current value, and Overwrite replaces only that value", async (t) => {
+  await leader.run(["SET", "k", "first", "EX", 3600]);
+  const page = await openKey(t, "k");
+  const dialog = page.getByRole("dialog");
+  await click(page, "Edit");
+  await leader.run(["SET", "k", "<b>second", "KEEPTTL"]);
+  await submit(page, "Save", { value: "mine" });
+  await sees(dialog, "<b>second");
+  await checkLooks(page, "conflict");
+  await leader.run(["SET", "k", "third", "KEEPTTL"]);
+  await click(dialog, "Overwrite");
+  await sees(dialog, "third");
+  assert.equal(await leader.run(["GET", "k"]), "third");
+  await confirm(page, "Overwrite");
+  assert.equal(await leader.run(["GET", "k"]), "mine");
+  assert.ok((await leader.run(["TTL", "k"])) > 0);
+});
+
+test("a search finds a key by the name that the tree shows", async (t) => {
+  const names = ["App\\Models\\User:1", "cache:[id]", "page:/search?q", "C:\\new\\x41", "star*"];
+  const others = ["cache:i", "page:/searchXq", "two\nlines"];
+  await leader.run(["MSET", ...[...names, ...others].flatMap((it) => [it, "v"])]);
+  const page = await open(t, `${follower.url}#/keys`);
+  for (const [text, name] of [
+    ...[...names, '"two\\nlines"'].map((it) => [it, it]),
+    ["App\\*\\User:1", names[0]],
+    ["*[id]", names[1]],
+    ["*?q", names[2]],
+  ]) {
+    await page.getByRole("searchbox").fill(text);
+    await until(
+      `${text} finds only ${name}`,
+      async () => (await page.locator('[role="treeitem"] .name').allInnerTexts()).join() === name,
+    );
+  }
+});
+
+test("the open key follows changes, keeps its format, and disappears when it expires", async (t) => {
+  await leader.run(["SET", "k", "a"]);
+  const page = await openKey(t, "k");
+  await click(page, "Hex");
+  await leader.run(["SET", "k", "bc"]);
+  await sees(card(page, "Value"), "62 63");
+  await leader.run(["PEXPIRE", "k", 1]);
+  await sees(chosen(page), "This key does not exist");
+  await item(page, "k string").waitFor({ state: "detached" });
+  await leader.run(["RPUSH", "k", "again"]);
+  await sees(chosen(page), "again");
+  await item(page, "k list").waitFor();
+});
+
+test("the fields of a large hash are searched", async (t) => {
+  const fields = Array.from({ length: 5000 }, (_, at) => [`field[${at}]`, `value ${at}`]);
+  await leader.run(["HSET", "k", ...fields.flat()]);
+  const page = await openKey(t, "k");
+  const search = page.getByRole("searchbox", { name: "Search fields" });
+  await search.fill("field[4321");
+  await search.press("Enter");
+  await until(
+    "one field is left",
+    async () => (await chosen(page).locator("tbody tr").count()) === 1,
+  );
+  await sees(chosen(page), "value 4321");
+  await checkLooks(page, "field-search");
+  await search.fill("*nothing");
+  await search.press("Enter");
+  await sees(chosen(page), "No matching fields.");
+});
+
+test("the tree loads by itself once the node serves reads again", async (t) => {
+  await leader.run(["SET", "k", "v"]);
+  const page = await open(t, `${follower.url}#/backups`, { failures: /status of 503/ });
+  const json = { type: "#not-applied", detail: "There is no leader." };
+  await page.route("**/v1/keys?*", (route) =>
+    route.fulfill({ status: 503, contentType: "application/problem+json", json }),
+  );
+  await page.getByRole("link", { name: "Keys", exact: true }).click();
+  await sees(page, json.detail);
+  await page.unroute("**/v1/keys?*");
+  await item(page, "k string").waitFor();
+});
+
+test("the empty form creates no key", async (t) => {
+  const page = await open(t, `${follower.url}#/keys`);
+  await click(page, "New key");
+  await submit(page, "Create");
+  await page.locator('dialog [name="key"]:invalid:focus').waitFor();
+  assert.equal(await leader.run(["DBSIZE"]), 0);
+});
+
+test("a touch screen always shows the icon that deletes a folder", async (t) => {
+  await leader.run(["SET", "user:1", "v"]);
+  const phone = { hasTouch: true, isMobile: true, viewport: { width: 390, height: 800 } };
+  const page = await open(t, `${follower.url}#/keys`, phone);
+  await item(page, "user:").locator(".remove").waitFor();
+  await checkLooks(page, "keys-touch");
 });

@@ -1,6 +1,7 @@
 // Tests the Versioned keys and Leases views, including live changes, key history and locks.
 
 import assert from "node:assert/strict";
+import { execFileSync } from "node:child_process";
 import { after, test } from "node:test";
 import { checkLooks, open } from "./browser.js";
 import { Node } from "./nodes.js";
@@ -87,11 +88,11 @@ test("a key is restored from its history, keeps its lease, and goes with it", as
     card(page, "Locks")
       .getByRole("row", { name: RegExp(name) })
       .waitFor();
-  await lock(`^report report/694d875696c66905 ${lease} \\d+ 3$`);
+  await lock(`^report report/694d875696c66905 694d875696c66905 \\d+ 3$`);
   await checkLooks(page, "leases");
-  await click(page, `Revoke ${lease}`);
+  await click(page, "Revoke 694d875696c66905");
   await confirm(page, "Revoke");
-  await lock("^report report/ff 255 \\d+ 2$");
+  await lock("^report report/ff 00000000000000ff \\d+ 2$");
 
   await run(put("old/a"), put("old/b"), put("old0"));
   await page.goto(`${node.url}#/versioned/0/old%2fa`);
@@ -101,4 +102,34 @@ test("a key is restored from its history, keeps its lease, and goes with it", as
   await sees(page.getByRole("dialog"), /^1 key$/);
   await confirm(page, "Delete");
   assert.equal((await node.ask("v1/versioned/keys?prefix=old")).count, 1);
+});
+
+test("the open key follows changes, and a conflicting edit can overwrite them", async (t) => {
+  await run(put("App\\live", "first"));
+  const page = await open(t, `${node.url}#/versioned`);
+  const chosen = card(page, "Selected key");
+  await page.getByRole("searchbox").fill("App\\live");
+  await sees(card(page, "Changes"), /^1 key at/);
+  await page.getByRole("treeitem", { name: "App\\live" }).click();
+  await click(page, "Edit");
+  await run(put("App\\live", "second"));
+  await sees(chosen, "second");
+  await submit(page, "Save", { value: "mine" });
+  await sees(page.getByRole("dialog"), "second");
+  await confirm(page, "Overwrite");
+  await sees(chosen, "mine");
+  await run({ delete: { key: "App\\live" } });
+  await sees(chosen, "This key does not exist");
+});
+
+test("etcdctl accepts the ID of a key's lease as the page shows it", async (t) => {
+  await node.run(["VKV.LEASE", "GRANT", 3600, "ID", 4096], ["VKV.PUT", "held", "", "LEASE", 4096]);
+  const page = await open(t, `${node.url}#/versioned/0/held`);
+  const id = await page.locator('dt:text-is("Lease") + dd').innerText();
+  const args = ["--endpoints", node.addr, "lease", "timetolive", id];
+  assert.match(
+    String(execFileSync("etcdctl", args)),
+    RegExp(`^lease ${id} granted with TTL\\(3600s`),
+  );
+  await checkLooks(page, "versioned-lease");
 });

@@ -146,6 +146,13 @@ export const isProblem = (error, ...kinds) =>
   error instanceof Problem && kinds.includes(error.kind);
 
 /**
+ * Whether a retry would only fill the audit log, or make the browser ask for the password.
+ *
+ * @param {unknown} error
+ */
+export const isDenied = (error) => isProblem(error, "forbidden", "unauthorized");
+
+/**
  * @param {string} path
  * @param {RequestInit} options
  * @param {string} silence What it means if no answer comes.

@@ -165,6 +165,25 @@ export function shown(bytes, max = 300) {
 }
 
 /**
+ * Interprets the text of a search field. A name finds itself in the form in which `shown` displays
+ * it: only `*` is a wildcard, and escapes apply only between double quotes.
+ *
+ * @param {string} text
+ * @returns {{prefix: Bytes, glob: Bytes, hasWildcard: boolean}} `glob` is the pattern for SCAN.
+ */
+export function parseSearch(text, { hasPatterns = true } = {}) {
+  const inner = /^"(.*)"$/s.exec(text)?.[1];
+  const parts = inner === undefined ? (hasPatterns ? text.split("*") : [text]) : [unescaped(inner)];
+  const [star, backslash, ...others] = encoder.encode("*\\?[");
+  const literal = (/** @type {number} */ byte) =>
+    [star, backslash, ...others].includes(byte) ? [backslash, byte] : [byte];
+  const glob = parts.flatMap((part) => [...[...toArray(part)].flatMap(literal), star]);
+  const hasWildcard = parts.length > 1;
+  if (hasWildcard) glob.pop();
+  return { prefix: parts[0], glob: fromArray(Uint8Array.from(glob)), hasWildcard };
+}
+
+/**
  * A command as it would be typed.
  *
  * @param {Bytes[]} args

@@ -22,6 +22,7 @@ import { Component, html, render } from "./view.js";
  * @property {(error: Error) => boolean} after
  * @property {string} action
  * @property {string} [warning]
+ * @property {() => View} [details] Shown below the warning.
  * @property {() => Promise<unknown>} submit
  */
 
@@ -79,6 +80,7 @@ class Form extends Component {
         ${question.body}
         <${Failure} error=${error} />
         ${override?.warning && html`<p class="muted">${override.warning}</p>`}
+        ${override?.details?.()}
         <footer>
           <button type="button" onClick=${() => dialog.close()}>${isBusy || !question.action ? "Close" : "Cancel"}</button>
           ${
@@ -140,7 +142,7 @@ function parsed(text, isEscaped) {
   return isEscaped ? unescaped(text) : fromArray(toArray(text));
 }
 
-/** @typedef {{label: string, name: string, initial?: Bytes, rows?: number}} BytesFieldProps */
+/** @typedef {{label: string, name: string, initial?: Bytes, rows?: number, required?: boolean}} BytesFieldProps */
 /** @typedef {{text: string, isEscaped: boolean}} BytesFieldState */
 
 /**
@@ -163,7 +165,7 @@ export class BytesField extends Component {
   }
 
   render() {
-    const { label, name, rows = 1 } = this.props;
+    const { label, name, rows = 1, required } = this.props;
     const { text, isEscaped } = this.state;
     const toggle = () => this.setState(BytesField.showing(parsed(text, isEscaped), !isEscaped));
     const type = (/** @type {Event} */ event) => this.setState({ text: typed(event) });
@@ -177,7 +179,7 @@ export class BytesField extends Component {
       <div class="field bytes">
         <label>
           <span>${label}</span>
-          <textarea class="mono" name=${name} aria-label=${label} rows=${rows} spellcheck=${false}
+          <textarea class="mono" name=${name} aria-label=${label} rows=${rows} required=${required} spellcheck=${false}
             value=${text} onInput=${type} onKeyDown=${submitOnEnter} />
         </label>
         <label class="escapes" title="Interpret escape sequences, so that you can enter any byte as \\x00 to \\xff">

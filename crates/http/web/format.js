@@ -115,6 +115,16 @@ export function parseDuration(text) {
 }
 
 /**
+ * Formats the ID of a lease in hexadecimal, as etcdctl prints and reads it.
+ *
+ * @param {string} id In decimal, as in the API.
+ */
+export const leaseId = (id) =>
+  BigInt(id)
+    .toString(16)
+    .replace(/\w+/, (digits) => digits.padStart(16, "0"));
+
+/**
  * The local time, with the date unless it is today.
  *
  * @param {number} ms

@@ -3,7 +3,7 @@
 import { get, isProblem, query, send } from "./api.js";
 import { fromArray, percentEncoded, shown, toArray } from "./bytes.js";
 import { ask } from "./dialog.js";
-import { count, counted, duration } from "./format.js";
+import { count, counted, duration, leaseId } from "./format.js";
 import { Bar, Card, Empty, Heading, loaded, table } from "./parts.js";
 import { link } from "./place.js";
 import { Poll } from "./poll.js";
@@ -99,7 +99,7 @@ export class Leases extends Component {
   leases({ total, leases }, refresh) {
     const revoke = (/** @type {Lease} */ { id }) =>
       ask({
-        title: `Revoke lease ${id}`,
+        title: `Revoke lease ${leaseId(id)}`,
         body: html`<p>Revoking the lease deletes its keys and releases its locks. A client that holds one of these locks may still be using the protected resource.</p>`,
         action: "Revoke",
         isDangerous: true,
@@ -111,7 +111,11 @@ export class Leases extends Component {
         : html`${keys.slice(0, KEYS_SHOWN).map((key) => html`<div>${keyLink(key)}</div>`)}${keys.length > KEYS_SHOWN && `and ${count(keys.length - KEYS_SHOWN)} more`}`;
     /** @type {import("./parts.js").Column<Lease>[]} */
     const columns = [
-      { title: "Lease", kind: "mono", cell: (it) => it.id },
+      {
+        title: "Lease",
+        kind: "mono",
+        cell: (it) => html`<span title="In decimal: ${it.id}">${leaseId(it.id)}</span>`,
+      },
       { title: "TTL", kind: "number optional", cell: (it) => duration(it.ttl * 1000) },
       {
         title: "Remaining",
@@ -123,7 +127,7 @@ export class Leases extends Component {
         title: "Actions",
         kind: "actions",
         cell: (it) =>
-          html`<button type="button" class="danger" aria-label="Revoke ${it.id}" onClick=${() => revoke(it)}>Revoke</button>`,
+          html`<button type="button" class="danger" aria-label="Revoke ${leaseId(it.id)}" onClick=${() => revoke(it)}>Revoke</button>`,
       },
     ];
     const turn = (/** @type {number} */ by) => () => {
@@ -150,7 +154,11 @@ export class Leases extends Component {
         cell: (it) => shown(fromArray(toArray(it.prefix).subarray(0, -1))),
       },
       { title: "Holder", kind: "data", cell: ({ first }) => first && keyLink(first.key) },
-      { title: "Lease", kind: "mono optional", cell: (it) => it.first?.lease },
+      {
+        title: "Lease",
+        kind: "mono optional",
+        cell: ({ first }) => first?.lease && leaseId(first.lease),
+      },
       { title: "Token", kind: "number", cell: (it) => it.first?.created },
       { title: "Waiting", kind: "number", cell: (it) => count(it.count - 1) },
     ];
@@ -169,7 +177,7 @@ export class Leases extends Component {
     const show = (/** @type {import("./poll.js").Polled<Loaded>} */ polled) =>
       loaded(polled, (it) => html`${this.locks(it)}${this.leases(it, polled.refresh)}`);
     return html`
-      <${Heading} title="Leases" about="When a lease expires or is revoked, its keys are deleted. Locks and elections are built on leased keys." />
+      <${Heading} title="Leases" about="When a lease expires or is revoked, its keys are deleted. Locks and elections are built on leased keys. IDs are hexadecimal, as in etcdctl." />
       <${Poll} load=${this.load} every=${3000} isHeavy>${show}<//>`;
   }
 }

@@ -1,10 +1,12 @@
 // Provides a component that reloads data periodically while it is mounted.
 
-import { isProblem } from "./api.js";
+import { isDenied } from "./api.js";
 import { Component } from "./view.js";
 
 /** After work that grows with the data, a view rests this many times as long as that took. */
 export const REST_FACTOR = 5;
+/** The pause before a view that does not poll repeats a failed read. */
+export const RETRY_MS = 2000;
 
 /**
  * @template T
@@ -20,6 +22,8 @@ export const REST_FACTOR = 5;
  * @typedef {object} PollProps
  * @property {() => Promise<T>} load
  * @property {number} [every]
+ * @property {() => Promise<unknown>} [version] A cheap read. While its result stays the same, only
+ *   `refresh` loads the value again.
  * @property {boolean} [isHeavy]
  * @property {(it: Polled<T>) => import("./view.js").View} children
  */
@@ -38,6 +42,8 @@ export class Poll extends Component {
   attempt = 0;
   timer = 0;
   frame = 0;
+  /** @type {string | undefined} The version of the present value. */
+  version;
 
   componentDidMount() {
     this.refresh();
@@ -58,20 +64,33 @@ export class Poll extends Component {
     return ++this.attempt;
   }
 
-  refresh = async () => {
+  refresh = () => {
+    this.version = undefined;
+    this.poll();
+  };
+
+  /** Order matters: the version is read first, so that it is never newer than the value. */
+  async read() {
+    const version = this.props.version && JSON.stringify(await this.props.version());
+    const isSame = version !== undefined && version === this.version;
+    const value = isSame ? this.state.value : await this.props.load();
+    return { version, outcome: { value, at: Date.now(), error: null } };
+  }
+
+  poll = async () => {
     const [attempt, began] = [this.cancel(), performance.now()];
-    const outcome = await this.props.load().then(
-      (value) => ({ value, at: Date.now(), error: null }),
-      (/** @type {Error} */ error) => ({ error }),
-    );
+    const { version, outcome } = await this.read().catch((/** @type {Error} */ error) => ({
+      version: undefined,
+      outcome: { error },
+    }));
     if (attempt !== this.attempt) return;
+    this.version = version;
     this.setState((state) => ({ ...state, ...outcome }));
-    // To ask again would only fill the audit log, or make the browser ask for the password.
-    if (!this.props.every || isProblem(outcome.error, "forbidden", "unauthorized")) return;
+    if (!this.props.every || isDenied(outcome.error)) return;
     const rest = this.props.isHeavy ? REST_FACTOR * (performance.now() - began) : 0;
     // A hidden tab gets no frames, so it asks for nothing.
     const again = () => {
-      this.frame = requestAnimationFrame(this.refresh);
+      this.frame = requestAnimationFrame(this.poll);
     };
     this.timer = window.setTimeout(again, Math.max(this.props.every, rest));
   };

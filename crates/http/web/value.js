@@ -51,6 +51,8 @@ export class Value extends Component {
   state = { form: "Text", hasGzip: false, isDecompressed: false, text: "", note: "", error: null };
   /** Counts the choices, so that a late decompression does not replace a newer one. */
   attempt = 0;
+  /** @type {[boolean, Form?]} The user's latest choice, which stays when the value changes. */
+  choice = [true];
 
   componentDidMount() {
     this.choose(true);
@@ -58,7 +60,7 @@ export class Value extends Component {
 
   /** @param {Props} before */
   componentDidUpdate(before) {
-    if (before.bytes !== this.props.bytes) this.choose(true);
+    if (before.bytes !== this.props.bytes) this.choose(...this.choice);
   }
 
   /**
@@ -67,6 +69,7 @@ export class Value extends Component {
    */
   async choose(wantsDecompressed, chosen) {
     const attempt = ++this.attempt;
+    this.choice = [wantsDecompressed, chosen];
     const all = toArray(this.props.bytes);
     const hasGzip = isGzip(all);
     const isDecompressed = hasGzip && wantsDecompressed;
@@ -104,7 +107,7 @@ export class Value extends Component {
           ${
             /** @type {Form[]} */ (Object.keys(FORMS)).map(
               (it) => html`
-            <button type="button" aria-pressed=${it === form} onClick=${() => this.choose(isDecompressed, it)}>${it}</button>`,
+            <button type="button" aria-pressed=${it === form} onClick=${() => this.choose(this.choice[0], it)}>${it}</button>`,
             )
           }
         </div>

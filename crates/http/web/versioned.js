@@ -1,7 +1,7 @@
 // The Versioned keys view shows the etcd keyspace as a tree, next to the selected key and a live
 // list of changes.
 
-import { percentEncoded, unescaped } from "./bytes.js";
+import { parseSearch, percentEncoded } from "./bytes.js";
 import { Icon } from "./icons.js";
 import { Browser } from "./keys/browser.js";
 import { Heading } from "./parts.js";
@@ -61,7 +61,7 @@ export class Versioned extends Component {
     const beside = (/** @type {string} */ search) => html`
       <div class="beside">
         ${place.key !== null && html`<${Key} key="${creations}/${percentEncoded(place.key)}" name=${place.key} onChange=${this.reload} />`}
-        <${Changes} key="changes ${search}" prefix=${unescaped(search)} onKeysChange=${this.reloadAfterRest} />
+        <${Changes} key="changes ${search}" prefix=${parseSearch(search, SOURCE).prefix} onKeysChange=${this.reloadAfterRest} />
       </div>`;
     return html`
       <${Heading} title="Versioned keys" about="The keyspace that etcd clients use. If your permissions cover only a prefix, search for that prefix.">

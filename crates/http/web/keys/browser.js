@@ -43,7 +43,7 @@ export class Browser extends Component {
         <section class="card browser" aria-label="All keys">
           <header>
             <input type="search" aria-label="Search" placeholder=${source.hasPatterns ? "Prefix or pattern*" : "Prefix"}
-              spellcheck=${false} onInput=${this.search} />
+              title='To search for any bytes, use double quotes, as in "\\xff"' spellcheck=${false} onInput=${this.search} />
             <input class="separator mono" aria-label="Separator" title="Separator that groups keys into folders" value=${separator}
               onInput=${(/** @type {Event} */ it) => this.setState({ separator: typed(it) })} />
             <${IconButton} name="refresh" label="Reload the keys" onClick=${reload} />

@@ -24,7 +24,7 @@ class NewKey extends Component {
   render() {
     const { type } = this.state;
     return html`
-      <${BytesField} label="Name" name="key" />
+      <${BytesField} label="Name" name="key" required />
       <label class="field">
         <span>Type</span>
         <select name="type" aria-label="Type" onChange=${(/** @type {Event} */ it) => this.setState({ type: typed(it) })}>
@@ -75,7 +75,7 @@ export function askRename(db, facts, done) {
     });
     done(key);
   };
-  const body = html`<${BytesField} label="Name" name="key" initial=${facts.key} />`;
+  const body = html`<${BytesField} label="Name" name="key" required initial=${facts.key} />`;
   ask({ title: "Rename the key", body, action: "Rename", submit });
 }
 

@@ -2,13 +2,12 @@
 // it in JavaScript would round large integers and reorder numeric member names.
 
 import { query } from "../api.js";
-import { ask, bytesIn } from "../dialog.js";
+import { bytesIn } from "../dialog.js";
 import { size } from "../format.js";
 import { Icon } from "../icons.js";
 import { indented } from "../value/forms.js";
 import { Value } from "../value.js";
 import { html } from "../view.js";
-import { apply } from "./edit.js";
 import { EDITABLE_MAX, existing } from "./string.js";
 import { valueField } from "./types.js";
 
@@ -30,8 +29,8 @@ export const readDocument = async (db, { key, size }) =>
 const fetchText = async (db, key) =>
   /** @type {string} */ (existing((await query([["JSON.GET", key]], { db }))[0]));
 
-/** @param {{db: number, facts: KeyFacts, text: string | null, refresh: () => void}} props */
-export function DocumentValue({ db, facts, text, refresh }) {
+/** @param {{db: number, facts: KeyFacts, text: string | null, askEdit: import("./key.js").AskEdit}} props */
+export function DocumentValue({ db, facts, text, askEdit }) {
   if (text === null) {
     return html`
       <${Value} bytes="" name=${facts.key} whole=${() => fetchText(db, facts.key)} />
@@ -39,14 +38,18 @@ export function DocumentValue({ db, facts, text, refresh }) {
         Documents larger than ${size(EDITABLE_MAX)} are not shown. Download the document, or read a path with JSON.GET in the console.
       </footer>`;
   }
-  const submit = (/** @type {FormData} */ typed) => {
-    const commands = [["JSON.SET", facts.key, "$", bytesIn(typed, "value")]];
-    return apply(db, facts, { commands, seen: [[["JSON.GET", facts.key], text]] }).finally(refresh);
-  };
-  const edit = () => {
-    const body = valueField(indented(text) ?? text);
-    ask({ title: "Edit the document", body, action: "Save", submit });
-  };
+  const edit = () =>
+    askEdit("Edit the document", valueField(indented(text) ?? text), ({ text: value }) =>
+      value
+        ? {
+            value,
+            edit: (form) => ({
+              commands: [["JSON.SET", facts.key, "$", bytesIn(form, "value")]],
+              seen: [[["JSON.GET", facts.key], value]],
+            }),
+          }
+        : undefined,
+    );
   return html`
     <${Value} bytes=${text} name=${facts.key}>
       <button type="button" onClick=${edit}><${Icon} name="edit" />Edit</button>

@@ -2,6 +2,9 @@
 // the user has not seen.
 
 import { call, get, isProblem, Problem, query } from "../api.js";
+import { ask } from "../dialog.js";
+import { Value } from "../value.js";
+import { html } from "../view.js";
 
 /** @import {Command, KeyFacts, Reply} from "../api.js" */
 
@@ -11,6 +14,12 @@ import { call, get, isProblem, Problem, query } from "../api.js";
  * @property {"key" | [Command, Reply][]} [seen] What must still be as the user saw it: the whole key,
  *   or the replies to some reads. With no reads, the key must only still exist.
  * @property {string} [ifZero] Why nothing was changed if the reply is 0 or nil.
+ */
+
+/**
+ * @typedef {object} Target A value as it was loaded.
+ * @property {import("../bytes.js").Bytes} value
+ * @property {(form: FormData) => Promise<unknown>} save Fails with a conflict if the value has changed.
  */
 
 /** How often an edit is tried while others change other parts of its key. */
@@ -81,4 +90,47 @@ export async function apply(db, facts, { commands, seen, ifZero }) {
       revision = await revisionIfSame(db, /** @type {KeyFacts} */ (facts), seen);
     }
   }
+}
+
+/**
+ * Opens the dialog that edits a value. After a conflict, the dialog shows the present value and
+ * offers to overwrite exactly that value.
+ *
+ * @param {object} question
+ * @param {string} question.title
+ * @param {import("../view.js").View} question.body
+ * @param {Target} question.seen
+ * @param {() => Promise<Target | undefined>} question.reload Returns nothing if the value is gone.
+ * @param {() => void} question.done
+ */
+export function askSave({ title, body, seen, reload, done }) {
+  /** @type {Target | undefined} */
+  let present;
+  let typed = new FormData();
+  const save = async (target = seen) => {
+    try {
+      await target.save(typed);
+    } catch (error) {
+      if (isConflict(error)) present = await reload().catch(() => undefined);
+      throw error;
+    } finally {
+      done();
+    }
+  };
+  ask({
+    title,
+    body,
+    action: "Save",
+    submit: (form) => {
+      typed = form;
+      return save();
+    },
+    override: {
+      after: (error) => isConflict(error) && present !== undefined,
+      action: "Overwrite",
+      warning: "Overwriting replaces this current value with yours:",
+      details: () => html`<${Value} bytes=${present?.value} name="value" />`,
+      submit: () => save(present),
+    },
+  });
 }

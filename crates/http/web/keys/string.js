@@ -2,12 +2,11 @@
 
 import { query } from "../api.js";
 import { toArray } from "../bytes.js";
-import { ask, bytesIn } from "../dialog.js";
+import { bytesIn } from "../dialog.js";
 import { count, size } from "../format.js";
 import { Icon } from "../icons.js";
 import { Value } from "../value.js";
 import { html } from "../view.js";
-import { apply } from "./edit.js";
 import { valueField } from "./types.js";
 
 /** @import {KeyFacts} from "../api.js" */
@@ -46,14 +45,20 @@ export async function readString(db, { key, size }) {
   return { bytes: found, isWhole, estimate };
 }
 
-/** @param {{db: number, facts: KeyFacts, value: Found, refresh: () => void}} props */
-export function StringValue({ db, facts, value: { bytes, isWhole, estimate }, refresh }) {
-  const submit = (/** @type {FormData} */ typed) => {
-    const commands = [["SET", facts.key, bytesIn(typed, "value"), "KEEPTTL"]];
-    return apply(db, facts, { commands, seen: [[["GET", facts.key], bytes]] }).finally(refresh);
-  };
+/** @param {{db: number, facts: KeyFacts, value: Found, askEdit: import("./key.js").AskEdit}} props */
+export function StringValue({ db, facts, value: { bytes, isWhole, estimate }, askEdit }) {
   const edit = () =>
-    ask({ title: "Edit the value", body: valueField(bytes), action: "Save", submit });
+    askEdit("Edit the value", valueField(bytes), ({ value }) =>
+      value?.isWhole
+        ? {
+            value: value.bytes,
+            edit: (form) => ({
+              commands: [["SET", facts.key, bytesIn(form, "value"), "KEEPTTL"]],
+              seen: [[["GET", facts.key], value.bytes]],
+            }),
+          }
+        : undefined,
+    );
   const whole = async () => existing((await query([["GET", facts.key]], { db }))[0]);
   const note = isWhole
     ? estimate !== null && `HyperLogLog with an estimated cardinality of ${count(estimate)}`

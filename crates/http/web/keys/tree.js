@@ -1,10 +1,12 @@
 // Renders keys as a sorted tree, grouped into folders by a separator. The tree loads only expanded
 // folders, one page at a time, so that it works with any number of keys.
 
-import { fromArray, percentEncoded, shown, toArray, unescaped } from "../bytes.js";
+import { isDenied } from "../api.js";
+import { fromArray, parseSearch, percentEncoded, shown, toArray, unescaped } from "../bytes.js";
 import { Icon } from "../icons.js";
 import { Empty, Failure } from "../parts.js";
 import { go } from "../place.js";
+import { RETRY_MS } from "../poll.js";
 import { Component, html } from "../view.js";
 import { TypeBadge } from "./types.js";
 
@@ -58,14 +60,13 @@ export class Tree extends Component {
   /** @type {Map<string, Folder>} The root under "", and the open folders by their prefix. */
   folders = new Map();
   /** Only what stands before the first wildcard narrows the range that the node reads. */
-  wildcard = this.props.source.hasPatterns
-    ? /^(?:\\.|[^\\])*?(?=[*?[])/su.exec(this.props.search)
-    : null;
+  search = parseSearch(this.props.search, this.props.source);
+  timer = 0;
   /** A reload waits for the reads under way. With frequent changes, none would ever end otherwise. */
   isOld = false;
 
   componentDidMount() {
-    this.open("", unescaped(this.wildcard?.[0] ?? this.props.search));
+    this.open("", this.search.prefix);
     this.reveal(this.props.place.key);
   }
 
@@ -76,6 +77,7 @@ export class Tree extends Component {
 
   componentWillUnmount() {
     this.folders.clear();
+    clearTimeout(this.timer);
   }
 
   /** The frame renders every second, for the node's status, and a tree may have many rows. */
@@ -127,9 +129,9 @@ export class Tree extends Component {
    */
   async read(id, folder, entries, wanted) {
     if (folder.isLoading) return;
-    const { source, search, separator } = this.props;
-    const filter = this.wildcard
-      ? { match: patternOf(search) }
+    const { source, separator } = this.props;
+    const filter = this.search.hasWildcard
+      ? { match: this.search.glob }
       : { separator: separator ? unescaped(separator) : null };
     Object.assign(folder, { isLoading: true, error: null });
     this.forceUpdate();
@@ -148,6 +150,8 @@ export class Tree extends Component {
     } catch (error) {
       folder.error = /** @type {Error} */ (error);
       if (folder.next !== null) folder.entries = entries;
+      clearTimeout(this.timer);
+      if (!isDenied(error)) this.timer = window.setTimeout(() => this.reload(), RETRY_MS);
     }
     folder.isLoading = false;
     if (this.isOld) this.reload();
@@ -213,7 +217,9 @@ export class Tree extends Component {
     if (next === null && !error && (!isLoading || entries.length > 0)) return rows;
     const more = () => this.read(id, folder, next === null ? [] : entries, entries.length + PAGE);
     const waiting =
-      this.wildcard && next !== null ? `Searching… reached ${shown(next, 40)}` : "Loading…";
+      this.search.hasWildcard && next !== null
+        ? `Searching… reached ${shown(next, 40)}`
+        : "Loading…";
     const text = isLoading ? waiting : error ? "Try again" : "Show more";
     const content = html`<span class="name more">${text}</span>`;
     return [...rows, { id: `more ${id}`, level, props: { onClick: more }, content }];
@@ -238,18 +244,6 @@ export class Tree extends Component {
       </div>`;
   }
 }
-
-/**
- * Escapes of bytes are resolved here; a backslash before anything else is the pattern's own.
- *
- * @param {string} search
- */
-const patternOf = (search) =>
-  unescaped(
-    search.replace(/\\(x[\da-fA-F]{2}|[nrt]|.)/gsu, (all, it) =>
-      /^(x..|[nrt])$/.test(it) ? all : `\\\\\\${it}`,
-    ),
-  );
 
 /**
  * The arrow keys, as ARIA's pattern for trees has them.

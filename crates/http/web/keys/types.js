@@ -25,7 +25,8 @@ import { positionInScore, timeInId } from "./numbers.js";
  *
  * @typedef {object} Collection
  * @property {[string, string]} noun Of one element, and of several.
- * @property {(db: number, key: Bytes, cursor: string | null) => Promise<Page>} read
+ * @property {(db: number, key: Bytes, cursor: string | null, glob: Bytes | null) => Promise<Page>} read
+ * @property {boolean} [hasSearch] Whether `read` applies `glob`.
  * @property {import("../parts.js").Column<Element>[]} columns
  * @property {(elements: Element[]) => import("../parts.js").Column<Element> | false} [decoded] A
  *   further column, if the elements' numbers can have a meaning.
@@ -39,6 +40,9 @@ import { positionInScore, timeInId } from "./numbers.js";
  */
 
 const PAGE = 50;
+/** One page of a search examines at most `SCANS_MAX` times `SEARCHED` elements. */
+const SEARCHED = 1000;
+const SCANS_MAX = 100;
 /** Of one entry of a stream. */
 const FIELDS_MAX = 20;
 const GONE = "The key no longer exists.";
@@ -68,11 +72,16 @@ const pairs = (flat) => flat.flatMap((it, index) => (index % 2 ? [] : [[it, flat
  * @param {number} db
  * @param {Command} command Without its cursor.
  * @param {string | null} cursor
+ * @param {Bytes | null} glob
  * @returns {Promise<{found: Reply[], next: string | null}>}
  */
-async function scan(db, command, cursor) {
-  const [[next, found]] = await query([[...command, cursor ?? "0", "COUNT", PAGE]], { db });
-  if (next !== "0" && found.length === 0) return scan(db, command, next);
+async function scan(db, command, cursor, glob) {
+  const options = glob === null ? ["COUNT", PAGE] : ["MATCH", glob, "COUNT", SEARCHED];
+  let [next, found] = [cursor ?? "0", []];
+  for (let scans = 0; scans < SCANS_MAX; scans++) {
+    [[next, found]] = await query([[...command, next, ...options]], { db });
+    if (next === "0" || found.length > 0) break;
+  }
   return { found, next: next === "0" ? null : next };
 }
 
@@ -126,8 +135,9 @@ const sameField = (key, { name, value, expiresAtMs = -1 }) => [
 /** @type {Collection} */
 const hash = {
   noun: ["field", "fields"],
-  async read(db, key, cursor) {
-    const { found, next } = await scan(db, ["HSCAN", key], cursor);
+  hasSearch: true,
+  async read(db, key, cursor, glob) {
+    const { found, next } = await scan(db, ["HSCAN", key], cursor, glob);
     const all = pairs(found);
     if (all.length === 0) return { elements: [], next };
     const names = all.map(([name]) => name);
@@ -212,8 +222,9 @@ const list = {
 /** @type {Collection} */
 const set = {
   noun: ["member", "members"],
-  async read(db, key, cursor) {
-    const { found, next } = await scan(db, ["SSCAN", key], cursor);
+  hasSearch: true,
+  async read(db, key, cursor, glob) {
+    const { found, next } = await scan(db, ["SSCAN", key], cursor, glob);
     return { elements: found.map((name) => ({ name, value: "" })), next };
   },
   columns: [column("Member", "name", "data wide")],

@@ -1,10 +1,11 @@
 // Watches the versioned keys under a prefix and lists their changes as they happen.
 
-import { get, isProblem, Problem } from "../api.js";
+import { get, isDenied, isProblem, Problem } from "../api.js";
 import { percentEncoded, shown } from "../bytes.js";
 import { counted, time } from "../format.js";
 import { Card, Empty, Failure, table } from "../parts.js";
 import { link } from "../place.js";
+import { RETRY_MS } from "../poll.js";
 import { Component, html } from "../view.js";
 
 /** @import {Bytes} from "../bytes.js" */
@@ -33,7 +34,6 @@ import { Component, html } from "../view.js";
 const CHANGES_KEPT = 100;
 /** While keys change, they are counted and listed again at most this often. */
 const RELOAD_MS = 1000;
-const RETRY_MS = 2000;
 
 /** @type {Column<Change>[]} */
 const CHANGE_COLUMNS = [
@@ -95,8 +95,7 @@ export class Changes extends Component {
   retry(error) {
     this.stop();
     this.setState({ error });
-    // To ask again would only fill the audit log, or make the browser ask for the password.
-    if (isProblem(error, "forbidden", "unauthorized")) return;
+    if (isDenied(error)) return;
     this.timer = window.setTimeout(this.start, RETRY_MS);
   }
 

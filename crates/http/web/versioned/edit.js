@@ -5,7 +5,7 @@ import { send } from "../api.js";
 import { shown } from "../bytes.js";
 import { ask, BytesField, bytesIn } from "../dialog.js";
 import { counted } from "../format.js";
-import { conflict } from "../keys/edit.js";
+import { askSave, conflict } from "../keys/edit.js";
 import { valueField } from "../keys/types.js";
 import { loaded } from "../parts.js";
 import { Poll } from "../poll.js";
@@ -44,7 +44,7 @@ export function askNewKey(done) {
     }
     done(key);
   };
-  const body = html`<${BytesField} label="Name" name="key" />${valueField()}`;
+  const body = html`<${BytesField} label="Name" name="key" required />${valueField()}`;
   ask({ title: "New versioned key", body, action: "Create", submit });
 }
 
@@ -54,13 +54,22 @@ export function askNewKey(done) {
  * @param {() => void} done
  */
 export function askEdit(seen, from, done) {
-  const submit = (/** @type {FormData} */ form) => {
-    // A put without the lease would detach the key from it.
-    const put = { key: seen.key, value: bytesIn(form, "value"), lease: seen.lease ?? undefined };
-    return change(seen, { put }).finally(done);
-  };
+  /** @param {Version} version */
+  const target = (version) => ({
+    value: version.value,
+    save: (/** @type {FormData} */ form) => {
+      // A put without the lease would detach the key from it.
+      const put = {
+        key: seen.key,
+        value: bytesIn(form, "value"),
+        lease: version.lease ?? undefined,
+      };
+      return change(version, { put });
+    },
+  });
+  const reload = () => range(seen.key).then(({ first }) => (first ? target(first) : undefined));
   const title = from === seen ? "Edit the value" : `Restore the value of revision ${from.revision}`;
-  ask({ title, body: valueField(from.value), action: "Save", submit });
+  askSave({ title, body: valueField(from.value), seen: target(seen), reload, done });
 }
 
 /**

@@ -2,7 +2,7 @@
 
 import { shown, toArray } from "../bytes.js";
 import { tell } from "../dialog.js";
-import { count } from "../format.js";
+import { count, leaseId } from "../format.js";
 import { Icon, IconButton } from "../icons.js";
 import { EDITABLE_MAX } from "../keys/string.js";
 import { Card, Empty, loaded, table } from "../parts.js";
@@ -29,10 +29,14 @@ export class Key extends Component {
   /** @type {Version[]} The version before each later page of the history that the user has opened. */
   trail = [];
 
+  version = () => range(this.props.name, "KEYSONLY");
+
   /** @returns {Promise<Loaded>} */
   load = async () => {
     const { first: now } = await range(this.props.name);
     if (!now) return { now, versions: [], end: null, large: new Set() };
+    // The key may have been deleted and created again.
+    this.trail = this.trail.filter((it) => it.created === now.created);
     const history = await earlier(this.trail.at(-1) ?? now, PAGE);
     const large = [now, ...history.versions].filter(
       (it) => toArray(it.value).length > EDITABLE_MAX,
@@ -97,7 +101,7 @@ export class Key extends Component {
               <div><dt>Revision</dt><dd>${now.revision}</dd></div>
               <div><dt>Created</dt><dd>${now.created}</dd></div>
               <div><dt>Version</dt><dd>${count(now.version)}</dd></div>
-              <div><dt>Lease</dt><dd>${now.lease ?? "none"}</dd></div>
+              <div><dt>Lease</dt><dd>${now.lease ? leaseId(now.lease) : "none"}</dd></div>
             </dl>
             <button type="button" class="danger" onClick=${() => askDelete(now, deleted)}>Delete</button>
           </div>
@@ -120,6 +124,6 @@ export class Key extends Component {
   };
 
   render() {
-    return html`<${Poll} load=${this.load}>${this.show}<//>`;
+    return html`<${Poll} load=${this.load} version=${this.version} every=${1000} isHeavy>${this.show}<//>`;
   }
 }
