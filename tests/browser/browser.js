@@ -18,8 +18,9 @@ export const closePages = () => Promise.all(browser.contexts().map((it) => it.cl
 
 /** @param {import("playwright-core").Route} route */
 function fromSource(route) {
-  const file = new URL(route.request().url()).pathname.replace("/dashboard/", "");
-  return route.fulfill({ path: join(import.meta.dirname, "../../crates/http/web", file) });
+  const [, page, ...file] = new URL(route.request().url()).pathname.split("/");
+  const crate = page === "drill" ? "app" : "http";
+  return route.fulfill({ path: join(import.meta.dirname, "../../crates", crate, "web", ...file) });
 }
 
 /**
@@ -35,7 +36,8 @@ function fromSource(route) {
 export async function open(test, url, { failures, ...options } = {}) {
   const context = await browser.newContext({ viewport: { width: 1280, height: 800 }, ...options });
   context.setDefaultTimeout(PATIENCE_MS);
-  if (process.env.QUORATE_TEST_UNBUILT) await context.route("**/dashboard/**", fromSource);
+  if (process.env.QUORATE_TEST_UNBUILT)
+    await context.route(/\/(dashboard\/|drill\/\w+\.(js|css)$)/, fromSource);
   const page = await context.newPage();
   /** @type {string[]} */
   const faults = [];

@@ -313,3 +313,24 @@ test("each scene plays to its end", async (t) => {
     await finish();
   }
 });
+
+test("on a phone, a scene plays with the picture and its text in view", async (t) => {
+  const page = await (await demo(t)).visit({ viewport: { width: 390, height: 800 } });
+  await page.getByRole("button", { name: /An election/ }).click();
+  await page
+    .getByRole("button", { name: /^Kill n\d$/ })
+    .and(page.locator(".next"))
+    .waitFor();
+  await until("the picture ends above the scene's text", async () => {
+    const [stage, text] = await Promise.all(
+      [".stage", ".scenes"].map((it) => page.locator(it).boundingBox()),
+    );
+    return (
+      stage &&
+      text &&
+      stage.y >= 0 &&
+      stage.y + stage.height <= text.y &&
+      text.y + text.height <= 800
+    );
+  });
+});

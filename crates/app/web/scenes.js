@@ -330,9 +330,13 @@ export class Scenes extends Component {
    * @param {Own} before
    */
   componentDidUpdate(_, before) {
-    // The button that had the focus is gone.
-    if (before.scene !== this.state.scene) this.card.current.querySelector(".next, .scene").focus();
     const { scene, progress } = this.state;
+    if (before.scene !== scene) {
+      // The button that had the focus is gone.
+      this.card.current.querySelector(".next, .scene").focus();
+      // In a narrow window, the list of scenes is far below the picture.
+      if (scene) document.querySelector(".card.cluster")?.scrollIntoView({ block: "nearest" });
+    }
     if (!scene || !progress) return;
     const step = scene.steps[progress.texts.length - 1];
     const hasBegun = progress.texts !== before.progress?.texts;
