@@ -13,7 +13,7 @@ test("an index is listed with its definition, documents and failures", async (t)
     "FT.CREATE <b>orders ON JSON PREFIX 2 <i>: order: SCHEMA $.n AS n NUMERIC $.s AS s TAG".split(
       " ",
     ),
-    "FT.CREATE notes SCHEMA text TEXT v VECTOR FLAT 6 TYPE FLOAT32 DIM 2 DISTANCE_METRIC L2".split(
+    "FT.CREATE notes SCHEMA text TEXT WEIGHT 2.5 NOSTEM v VECTOR FLAT 6 TYPE FLOAT32 DIM 2 DISTANCE_METRIC L2".split(
       " ",
     ),
     ["JSON.SET", "order:1", "$", '{"n":1}'],
@@ -22,7 +22,7 @@ test("an index is listed with its definition, documents and failures", async (t)
   );
   for (const name of [
     "<b>orders JSON <i>: order: $.n AS n NUMERIC $.s AS s TAG 2 1",
-    "notes HASH All keys text TEXT v VECTOR 0 0",
+    "notes HASH All keys text TEXT WEIGHT 2.5 NOSTEM v VECTOR ALGORITHM FLAT DATA_TYPE FLOAT32 DIM 2 DISTANCE_METRIC L2 0 0",
   ]) {
     await card(page, "Search indexes").getByRole("row", { name }).waitFor();
   }

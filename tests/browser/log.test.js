@@ -34,7 +34,7 @@ test("only the first empty entry of a term is said to start it", async (t) => {
   await leader.ask(`v1/cluster/members/${follower.id}`, { method: "DELETE" });
   const page = await open(t, `${leader.url}#/log`);
   await page.getByLabel("Follow").check();
-  await sees(page, "confirms a member's removal");
+  await sees(page, "confirms a voter's removal or demotion");
   await leader.ask("v1/cluster/transfer", {
     method: "POST",
     body: JSON.stringify({ to: other.id }),

@@ -31,11 +31,18 @@ async function loadIndexes(db) {
     .map((it) => ({ ...it, ...fields(it.index_definition) }));
 }
 
-/** @param {Reply} reply One field of an index, which is shown in the syntax of FT.CREATE. */
+/** Options that are not worth showing. JSON tags have no separator by default. */
+const DEFAULTS = ["WEIGHT 1", "SEPARATOR ,", 'SEPARATOR ""'];
+
+/** @param {Reply} reply One field of an index, with its options as FT.INFO names them. */
 function definition(reply) {
-  const { identifier, attribute, type } = fields(reply);
+  const { identifier, attribute, type, flags = [], ...options } = fields(reply);
   const [path, name] = [shown(identifier), shown(attribute)];
-  return `${path === name ? name : `${path} AS ${name}`} ${type}`;
+  const words = Object.entries(options)
+    .map(([option, value]) => `${option.toUpperCase()} ${shown(String(value.double ?? value))}`)
+    .filter((it) => !DEFAULTS.includes(it));
+  const rest = [type, ...words, ...flags.map((/** @type {Reply} */ it) => it.status)].join(" ");
+  return `${path === name ? name : `${path} AS ${name}`} ${rest}`;
 }
 
 /** @param {Index} index */

@@ -30,7 +30,7 @@ const isTick = ({ commands, more }) =>
   more === 0 && commands.length > 0 && commands.every((it) => it.args[0] === "VKV.TICK");
 
 /**
- * A leader appends an empty entry at the start of its term, and after it has removed a voter.
+ * A leader appends an empty entry at the start of its term, and after it has removed or demoted a voter.
  *
  * @param {Entry} entry
  * @param {Entry | undefined} previous
@@ -39,7 +39,7 @@ function describeEmpty({ term }, previous) {
   if (!previous) return "No-op entry";
   return previous.term < term
     ? "No-op entry that starts a new leader's term"
-    : "No-op entry that confirms a member's removal";
+    : "No-op entry that confirms a voter's removal or demotion";
 }
 
 /**
