@@ -114,6 +114,7 @@ test("an administrator sees users without their passwords, refusals and backups"
     page.waitForEvent("download"),
     page.getByRole("link", { name: "Download a backup" }).click(),
   ]);
+  assert.match(download.suggestedFilename(), /^quorate-[\d-]{10}\.qbk$/);
   execFileSync(String(process.env.QUORATE_TEST_BINARY), [
     "backup",
     "verify",
@@ -173,4 +174,15 @@ test("another site's page can't tell whether a key exists", async (t) => {
       });
     }, `${node.url}v1/key?key=${key}`);
   assert.equal(await embed("private"), await embed("absent"));
+});
+
+test("the doctor shows commands as code, and names the node that it checks", async (t) => {
+  const page = await openAs(t, "default", "secret");
+  const finding = { what: "load", state: "advice", found: "<b>", advice: "run `quorate <i>`" };
+  await page.route("**/v1/doctor", (route) => route.fulfill({ json: { findings: [finding] } }));
+  await sees(card(page, "Doctor").locator("li code"), /^quorate <i>$/);
+  await sees(card(page, "Doctor"), "These checks run on n1.");
+  await page.unroute("**/v1/doctor");
+  await sees(card(page, "Doctor"), "n1 leads");
+  await checkLooks(page, "doctor");
 });

@@ -74,3 +74,15 @@ test("Force never applies a refused value that is no longer in the field", async
   await confirm(page, "Force");
   assert.match(JSON.stringify(await node.run(["CONFIG", "GET", "maxmemory"])), /"1048576"/);
 });
+
+test("a setting that reaches two of three members names the changed members", async (t) => {
+  const [first, second, third] = await startCluster(t);
+  const page = await open(t, `${first.url}#/settings`, { failures: /status of 503/ });
+  await click(page, "Change: max-connections");
+  await third.kill();
+  await submit(page, "Change", { value: "88" });
+  const dialog = page.getByRole("dialog");
+  await sees(dialog, `The setting was changed on ${[first.id, second.id].sort().join(", ")}.`);
+  assert.doesNotMatch(await dialog.innerText(), /Nothing was changed/);
+  await checkLooks(page, "settings-partial");
+});

@@ -146,6 +146,13 @@ export const isProblem = (error, ...kinds) =>
   error instanceof Problem && kinds.includes(error.kind);
 
 /**
+ * The message without the claim that nothing was changed, which is true of only one request.
+ *
+ * @param {Error} error
+ */
+export const reasonOf = (error) => error.message.replace(/^Nothing was changed[:.] |^NOPERM /, "");
+
+/**
  * Whether a retry would only fill the audit log, or make the browser ask for the password.
  *
  * @param {unknown} error

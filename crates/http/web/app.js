@@ -14,6 +14,7 @@ import { Keys } from "./keys.js";
 import { Leases } from "./leases.js";
 import { Log } from "./log.js";
 import { Memory } from "./memory.js";
+import { prose } from "./parts.js";
 import { here, link, onMember } from "./place.js";
 import { Plots } from "./plots.js";
 import { Poll } from "./poll.js";
@@ -111,7 +112,7 @@ function Banner({ status: { value: node, error, at } }) {
       ${trouble && html`<p>${trouble}</p>`}
       ${alarms.map(
         ({ kind, text, advice }) => html`
-        <p key=${kind}><b>${text[0].toUpperCase()}${text.slice(1)}.</b> To clear this alarm, ${advice}.</p>`,
+        <p key=${kind}><b>${text[0].toUpperCase()}${text.slice(1)}.</b> To clear this alarm, ${prose(advice)}.</p>`,
       )}
     </div>`;
 }

@@ -78,7 +78,7 @@ export function Backups() {
     <${Poll} load=${() => get("v1/node")} every=${2000}>${show}<//>
     <${Card} title="On-demand backup">
       <p class="body">
-        <a href="v1/backup">Download a backup</a> of all keys and users. This requires the ACL permissions <code>+sync %R~*</code>.${" "}
+        <a href="v1/backup" download="quorate-${new Date().toLocaleDateString("sv")}.qbk">Download a backup</a> of all keys and users. This requires the ACL permissions <code>+sync %R~*</code>.${" "}
         Check the integrity of the downloaded file with <code>quorate backup verify</code>.
       </p>
     <//>`;

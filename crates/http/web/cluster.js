@@ -57,7 +57,7 @@ function Cards({ onChange, ...membership }) {
       ${node.layout && html`<${Growth} node=${node} layout=${node.layout} />`}
       <div class="overview">
         <${Card} title="Topology"><${Picture} ...${overview} /><//>
-        <${Advice} />
+        <${Advice} id=${node.id} />
       </div>
       <${Members} ...${overview} onChange=${onChange} />
       <${Plan} />

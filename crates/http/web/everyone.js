@@ -1,7 +1,7 @@
 // Sends the same request to every member. Each member is polled independently, so that an
 // unreachable member does not delay the responses of the other members.
 
-import { isProblem, Problem } from "./api.js";
+import { isProblem, Problem, reasonOf } from "./api.js";
 import { duration } from "./format.js";
 import { Failure, typed } from "./parts.js";
 import { onMember } from "./place.js";
@@ -29,7 +29,7 @@ const LATE_MS = 2000;
  * @param {NodeStatus | null} node Null for a user who may not see the members.
  * @param {string} [only]
  */
-function idsOf(node, only) {
+export function idsOf(node, only) {
   const ids = node?.members.map((it) => it.id).sort() ?? [];
   if (only && ids.includes(only)) return [only];
   return ids.length > 0 ? ids : [node?.id ?? ""];
@@ -61,6 +61,23 @@ export const askEach = (ids, load) =>
       ),
     ),
   );
+
+/**
+ * Throws if a change has not reached all members, and says which members it has reached.
+ *
+ * @param {string} done Describes the change, and is followed by "on" and the members' names.
+ * @param {Answer<{warning?: string}>[]} answers
+ */
+export function checkAll(done, answers) {
+  const troubles = answers.flatMap(({ id, value, error }) => {
+    const why = error ? reasonOf(error) : value?.warning;
+    return why ? [`${id}: ${why}`] : [];
+  });
+  if (troubles.length === 0) return;
+  const reached = answers.filter((it) => !it.error).map((it) => it.id);
+  const part = reached.length > 0 ? `${done} on ${reached.join(", ")}. ` : "";
+  throw new Error(`${part}The change is not yet complete on all members. ${troubles.join(" ")}`);
+}
 
 /**
  * @template T
@@ -148,7 +165,7 @@ export function Silent({ answers, node }) {
       error &&
       html`
       <p key=${id} class="notice warn" role="status">
-        <b>No data from ${id}.</b> ${error.message.replace(/^Nothing was changed: /, "")}
+        <b>No data from ${id}.</b> ${reasonOf(error)}
         ${link && html` <a href=${link}>Open that node's dashboard</a>`}
       </p>`
     );

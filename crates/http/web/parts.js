@@ -1,6 +1,6 @@
 // Provides the components that all views share, such as headings, cards, tables and error notices.
 
-import { isProblem } from "./api.js";
+import { isProblem, reasonOf } from "./api.js";
 import { count } from "./format.js";
 import { DATABASES, go } from "./place.js";
 import { Component, html } from "./view.js";
@@ -24,14 +24,17 @@ export const Card = ({ title, tools, children }) => html`
 /** @param {{children: View}} props */
 export const Empty = ({ children }) => html`<p class="empty">${children}</p>`;
 
+/** Renders the text between backticks as code. Use it only for texts that the node has written. */
+export const prose = (/** @type {string} */ text) =>
+  text.split(/`([^`]+)`/).map((part, at) => (at % 2 ? html`<code>${part}</code>` : part));
+
 /** @param {{error: Error | null}} props */
 export function Failure({ error }) {
   if (!error) return null;
   if (!isProblem(error, "forbidden")) {
     return html`<p class="notice bad" role="alert">${error.message}</p>`;
   }
-  const reason = error.message.replace(/^Nothing was changed: |^NOPERM /, "");
-  return html`<p class="notice warn" role="alert"><b>Permission denied.</b> ${reason}</p>`;
+  return html`<p class="notice warn" role="alert"><b>Permission denied.</b> ${reasonOf(error)}</p>`;
 }
 
 /**

@@ -1,12 +1,12 @@
 // The Settings view shows each setting's value and source, highlights differences between members,
 // and lets the user change settings at runtime.
 
-import { call, get, isProblem, pathOn, send } from "./api.js";
+import { call, get, isProblem, pathOn, reasonOf, send } from "./api.js";
 import { ask, Field, textIn } from "./dialog.js";
-import { askEach, Everyone, Silent } from "./everyone.js";
+import { askEach, checkAll, Everyone, Silent } from "./everyone.js";
 import { count, duration, micros, size } from "./format.js";
 import { IconButton } from "./icons.js";
-import { Card, Empty, Heading, table, typed } from "./parts.js";
+import { Card, Empty, Heading, prose, table, typed } from "./parts.js";
 import { Component, html } from "./view.js";
 
 /**
@@ -50,10 +50,6 @@ export function readable(name, value) {
   if (us) return us < 60e6 ? micros(us) : duration(us / 1000);
   return name.includes("max-") && digits === value ? count(number) : value;
 }
-
-/** Renders the backticks of a description as code. */
-const prose = (/** @type {string} */ text) =>
-  text.split("`").map((part, at) => (at % 2 ? html`<code>${part}</code>` : part));
 
 /** Shows the first sentence, which expands to the whole description. */
 function explanation(/** @type {string} */ description) {
@@ -116,17 +112,13 @@ async function change(ids, name, value, force) {
     askEach(ids, (id) => send("POST", pathOn(id, path + more(id)), value ? { value } : undefined));
   const checks = await post(() => "&check=true");
   const refusal = checks.find((it) => isProblem(it.error, "refused"));
-  if (refusal) throw new Error(`Nothing was changed. ${refusal.id}: ${refusal.error?.message}`);
+  if (refusal?.error)
+    throw new Error(`Nothing was changed. ${refusal.id}: ${reasonOf(refusal.error)}`);
   // The version makes the change cluster-wide. A node outside a cluster rejects that parameter.
   const versions = new Map(checks.map((it) => [it.id, it.value?.next_version ?? 0]));
   const version = Math.max(...versions.values());
   const changes = await post((id) => (versions.get(id) ? `&version=${version}` : ""));
-  const troubles = changes.flatMap(({ id, value, error }) => {
-    const why = error?.message ?? value?.warning;
-    return why ? [`${id}: ${why}`] : [];
-  });
-  if (troubles.length > 0)
-    throw new Error(`The change is not yet complete on all members. ${troubles.join(" ")}`);
+  checkAll("The setting was changed", changes);
 }
 
 /**

@@ -1,6 +1,6 @@
 // Implements the dialogs that create, rename and delete keys, and that set a key's TTL.
 
-import { call, get } from "../api.js";
+import { call, get, reasonOf } from "../api.js";
 import { shown } from "../bytes.js";
 import { ask, BytesField, bytesIn, Field, textIn } from "../dialog.js";
 import { counted, parseDuration } from "../format.js";
@@ -200,8 +200,8 @@ export function askDeletePrefix(db, prefix, done) {
         if (keys.length > 0) deleted += (await call([["DEL", ...keys]], { db }))[0];
       }
     } catch (error) {
-      const { message } = /** @type {Error} */ (error);
-      throw new Error(`Stopped after deleting ${counted(deleted, "key")}. ${message}`);
+      const reason = reasonOf(/** @type {Error} */ (error));
+      throw new Error(`Stopped after deleting ${counted(deleted, "key")}. ${reason}`);
     } finally {
       done();
     }
