@@ -94,6 +94,8 @@ test("a client is listed and disconnected", async (t) => {
   const page = await open(t, `${node.url}#/clients`);
   await sees(page.getByRole("row", { name: "mail-worker" }), "blocked");
   await checkLooks(page, "clients");
+  await page.setViewportSize({ width: 390, height: 800 });
+  await sees(page.getByRole("row", { name: "mail-worker" }), "default");
   await click(page, `Disconnect 127.0.0.1:${socket.localPort}`);
   await confirm(page, "Disconnect");
   await closed;
@@ -116,8 +118,8 @@ test("the load of each user is summed and sorted, and names stay text", async (t
   const card = page.getByRole("region", { name: "Load by user" });
   await sees(card, "<i>reader</i>");
   assert.deepEqual(await card.getByRole("cell").allTextContents(), [
-    ...["(redacted)", "3 MiB", "2 s", "0 B"],
-    ...["<i>reader</i>", "0 B", "0 µs", "60 MiB"],
+    ...["(redacted)", "3 MiB", "2 s", "0 B", ""],
+    ...["<i>reader</i>", "0 B", "0 µs", "60 MiB", "Stop"],
   ]);
   await checkLooks(page, "load");
 });

@@ -9,6 +9,8 @@ import { checkLooks, open, until } from "./browser.js";
 import { startCluster } from "./nodes.js";
 import { card, click, confirm, sees } from "./page.js";
 
+/** @import {Sample} from "../../crates/http/web/history.js" */
+
 const BUSY = "local sum = 0 for i = 1, 2000000 do sum = sum + i end";
 
 test("a TTL is read in the forms that the node takes", () => {
@@ -103,4 +105,51 @@ test("a member that answers slowly is named until its answer arrives", async (t)
   gate.dispatchEvent(new Event("open"));
   await row(slow.id).waitFor();
   await notice.waitFor({ state: "detached" });
+});
+
+test("the user who loads another member is stopped on all members", async (t) => {
+  const [leader, near, far] = await startCluster(t);
+  const name = "<b>(é),loader";
+  await leader.run(["ACL", "SETUSER", name, "on", ">loads", "~*", "+@all"]);
+  const sockets = [];
+  for (const node of [leader, far]) {
+    await node.run(["DBSIZE"]);
+    const socket = connect(Number(new URL(node.url).port), "127.0.0.1").resume();
+    socket.on("error", () => socket.destroy());
+    socket.write(`AUTH ${name} loads\r\n`);
+    sockets.push(socket);
+  }
+  const writer = sockets[1];
+  const timer = setInterval(() => writer.write("INCR load\r\n"), 100);
+  t.after(() => clearInterval(timer));
+  const page = await open(t, `${near.url}#/clients`);
+  const stop = card(page, "Load by user").getByRole("button", { name: /^Stop .*loader/ });
+  await stop.waitFor();
+  await checkLooks(page, "load-stop");
+  await stop.click();
+  await checkLooks(page, "load-stop-dialog");
+  await confirm(page, "Stop");
+  for (const socket of sockets)
+    await until("the client is disconnected", async () => socket.closed);
+  assert.match(JSON.stringify(await far.run(["ACL", "GETUSER", name])), /"off"/);
+});
+
+test("the writes that a follower catches up on are not plotted as load", async (t) => {
+  const [leader, , far] = await startCluster(t);
+  const page = await open(t, `${leader.url}#/backups`);
+  // A real member may have caught up before its first sample.
+  await page.route("**/history*", async (route) => {
+    /** @type {{samples: Sample[]}} */
+    const { samples } = await (await route.fetch()).json();
+    const isFar = route.request().url().includes(`/${far.id}/`);
+    const changed = { leader: leader.id, writes: isFar ? 47_000 : 12 };
+    await route.fulfill({ json: { samples: samples.map((it) => ({ ...it, ...changed })) } });
+  });
+  await page.getByRole("link", { name: "Plots" }).click();
+  await sees(card(page, "Connections"), RegExp(`${far.id} \\d`));
+  await sees(card(page, "Operations per second"), /writes 12$/);
+  await page.getByRole("combobox", { name: "Members" }).selectOption(far.id);
+  await sees(card(page, "Operations per second"), "applied writes 47k");
+  await checkLooks(page, "plots-catching-up");
+  await page.unrouteAll({ behavior: "wait" });
 });

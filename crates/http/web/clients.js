@@ -3,7 +3,7 @@
 import { call, query } from "./api.js";
 import { LoadByUser } from "./clients/load.js";
 import { ask } from "./dialog.js";
-import { count, duration, size } from "./format.js";
+import { count, duration, NONE, size } from "./format.js";
 import { clientOf, ListView } from "./totals.js";
 import { html } from "./view.js";
 
@@ -44,10 +44,10 @@ function State({ flags, sub, psub, ssub }) {
  * @param {Client} client
  * @param {() => void} done
  */
-const askKill = ({ id, addr, node }, done) =>
+const askKill = ({ id, addr, node, user }, done) =>
   ask({
     title: "Disconnect the client",
-    body: html`<p>The node will close the connection from ${addr}. Most clients reconnect automatically.</p>`,
+    body: html`<p>The node will close the connection of the user <b>${user}</b> from ${addr}. Most clients reconnect automatically.</p>`,
     action: "Disconnect",
     isDangerous: true,
     submit: () => call([["CLIENT", "KILL", "ID", id]], { on: node }).then(done),
@@ -81,6 +81,7 @@ const LIST = {
   noun: "client",
   none: "No clients are connected.",
   every: 3000,
+  isStacked: true,
   load,
   summary: (node, only) => html`<${LoadByUser} node=${node} only=${only} />`,
   identity: (it) => `${it.node}/${it.id}`,
@@ -90,9 +91,9 @@ const LIST = {
     text("Address", "mono", (it) => it.addr),
     {
       ...text("Name", "data", (it) => it.name),
-      cell: (it) => html`${it.name} <${State} ...${it} />`,
+      cell: (it) => html`${it.name || NONE} <${State} ...${it} />`,
     },
-    text("User", "mono optional", (it) => it.user),
+    text("User", "data", (it) => it.user),
     text("Library", "data optional", (it) => `${it["lib-name"]} ${it["lib-ver"]}`),
     text("Last command", "mono optional", (it) => it.cmd),
     figure("Age", "age", (seconds) => duration(seconds * 1000)),

@@ -4,6 +4,7 @@ import { get, pathOn } from "./api.js";
 
 /**
  * @typedef {object} Sample
+ * @property {string} id The member that took the sample. The dashboard adds this field.
  * @property {number} at_ms
  * @property {number} term
  * @property {string | null} leader
@@ -46,7 +47,8 @@ export async function loadHistory(id) {
   const answer = await get(pathOn(id, "v1/history"), { after: samplesOf(id).at(-1)?.at_ms });
   // Another view may have fetched some of them in the meantime.
   const known = samplesOf(id).at(-1)?.at_ms ?? 0;
-  const all = [...samplesOf(id), ...answer.samples.filter((it) => it.at_ms > known)];
+  const added = answer.samples.filter((it) => it.at_ms > known).map((it) => ({ ...it, id }));
+  const all = [...samplesOf(id), ...added];
   const oldest = (all.at(-1)?.at_ms ?? 0) - KEPT_MS;
   const samples = all.filter((it) => it.at_ms >= oldest);
   kept.set(id, samples);
@@ -54,16 +56,23 @@ export async function loadHistory(id) {
 }
 
 /**
- * The rates of the whole cluster, from one sample of each member. Each member applies all writes
- * of its shards, but serves only its own reads.
+ * The writes that clients have sent. A member counts the writes that it applies, including old ones
+ * while it catches up, so only the leaders' counts are used.
+ *
+ * @param {Sample[]} samples
+ */
+function writesOf(samples) {
+  const ofShards = samples.reduce((sum, it) => sum + (it.led_writes ?? 0), 0);
+  return Math.max(ofShards, ...samples.filter((it) => it.leader === it.id).map((it) => it.writes));
+}
+
+/**
+ * The rates of the whole cluster, from one sample of each member.
  *
  * @param {Sample[]} samples
  */
 export const ratesOf = (samples) => ({
   reads: samples.reduce((sum, it) => sum + it.reads, 0),
-  writes: Math.max(
-    samples.reduce((sum, it) => sum + (it.led_writes ?? 0), 0),
-    ...samples.map((it) => it.writes),
-  ),
+  writes: writesOf(samples),
   errors: samples.reduce((sum, it) => sum + it.errors, 0),
 });

@@ -15,7 +15,7 @@ const SPANS_MS = [60_000, 5 * 60_000, KEPT_MS];
 /** A sample counts for so long. Then there is a gap: the node was down. */
 const GAP_MS = 3000;
 
-/** @typedef {Exclude<keyof Sample, "leader" | "members">} Field */
+/** @typedef {Exclude<keyof Sample, "id" | "leader" | "members">} Field */
 
 /** @param {Moment} moment */
 const single = (moment) => moment.values().next().value;
@@ -97,8 +97,9 @@ function byMember(samples, field) {
 function chartsOfOne(samples, own) {
   const followers = byMember(samples, "lag").filter((it) => it.label !== own);
   const free = samples.at(-1)?.disk_free_bytes;
+  const [reads, , errors] = OPERATIONS.lines;
   return [
-    OPERATIONS,
+    { ...OPERATIONS, lines: [reads, line("applied writes", "writes"), errors] },
     {
       title: "Latency",
       format: micros,

@@ -17,6 +17,7 @@ import { Component, html } from "./view.js";
  * @property {string} noun What a row is.
  * @property {string} none Stands for an empty list.
  * @property {number} every
+ * @property {boolean} [isStacked] Whether a phone shows each row as a block.
  * @property {(id: string) => Promise<T[]>} load
  * @property {(row: T) => string} identity
  * @property {(row: T) => string} text What the filter searches.
@@ -85,7 +86,7 @@ export class ListView extends Component {
    */
   card(answers, refresh) {
     if (!hasAny(answers)) return answers.some((it) => !it.error) && html`<${Empty}>Loading…<//>`;
-    const { noun, none, text, columns, identity, first, tools } = this.props.list;
+    const { noun, none, text, columns, identity, first, tools, isStacked } = this.props.list;
     const filter = this.state.filter.toLowerCase();
     const all = answers.flatMap((it) => it.value ?? []);
     const rows = all.filter((it) => text(it).toLowerCase().includes(filter));
@@ -97,7 +98,7 @@ export class ListView extends Component {
             identity=${identity} first=${first[0]} max=${SHOWN_MAX} />`;
     return html`
       <${Card} title=${counted(rows.length, noun)} tools=${tools?.(ids, refresh)}>
-        ${rows.length > 0 ? table() : html`<${Empty}>${all.length > 0 ? `No matching ${noun}s.` : none}<//>`}
+        ${rows.length > 0 ? html`<div class=${isStacked && !this.state.by ? "stacked" : ""}>${table()}</div>` : html`<${Empty}>${all.length > 0 ? `No matching ${noun}s.` : none}<//>`}
       <//>`;
   }
 

@@ -1,7 +1,10 @@
-// Shows the write cost, waiting time and buffers of each ACL user, summed over the members.
+// Shows the write cost, waiting time and buffers of each ACL user, summed over the members, and
+// lets an administrator stop a user.
 
-import { query } from "../api.js";
-import { Everyone } from "../everyone.js";
+import { call, query } from "../api.js";
+import { percentEncoded, unescaped } from "../bytes.js";
+import { ask } from "../dialog.js";
+import { askEach, checkAll, Everyone, idsOf } from "../everyone.js";
 import { micros, size } from "../format.js";
 import { Card, Empty, SortedTable } from "../parts.js";
 import { html } from "../view.js";
@@ -43,6 +46,56 @@ function totalsByUser(rows) {
   return [...totals.values()];
 }
 
+/**
+ * Does the same as `quorate user change NAME --enabled=false --disconnect`.
+ *
+ * @param {import("../bytes.js").Bytes} name
+ * @param {string[]} ids
+ */
+async function stop(name, ids) {
+  const [own, user] = await query([
+    ["ACL", "WHOAMI"],
+    ["ACL", "GETUSER", name],
+  ]);
+  if (percentEncoded(own) === percentEncoded(name)) {
+    throw new Error("Stopping your own user would lock you out. Log in as another administrator.");
+  }
+  // ACL SETUSER would create a user that has been removed.
+  if (user === null) throw new Error("This user no longer exists.");
+  await call([["ACL", "SETUSER", name, "off"]]);
+  const answers = await askEach(ids, async (on) => {
+    // Order matters: a read makes the member apply the change before the clients can reconnect.
+    await query([["DBSIZE"]], { on });
+    await call([["CLIENT", "KILL", "USER", name]], { on });
+    return {};
+  });
+  checkAll("The user is disabled, and was disconnected", answers);
+}
+
+/**
+ * @param {string[]} ids
+ * @returns {Column}
+ */
+const stopColumn = (ids) => ({
+  title: "Actions",
+  kind: "actions",
+  cell({ user }) {
+    // Administrators may share `default` and `root`. INFO escapes the parentheses of real names.
+    if (["default", "root"].includes(user) || user.startsWith("(")) return null;
+    const askStop = () =>
+      ask({
+        title: `Stop the user ${user}`,
+        body: html`
+          <p>All members will reject the user's logins and close the user's Redis connections.</p>
+          <p class="muted">To enable the user again, run <code>ACL SETUSER "${user}" on</code> in the console.</p>`,
+        action: "Stop",
+        isDangerous: true,
+        submit: () => stop(unescaped(user), ids),
+      });
+    return html`<button type="button" class="quiet" aria-label="Stop ${user}" onClick=${askStop}>Stop</button>`;
+  },
+});
+
 /** @type {Column[]} */
 const COLUMNS = [
   { title: "User", kind: "data wide", cell: (it) => it.user, order: (it) => it.user },
@@ -51,20 +104,24 @@ const COLUMNS = [
   { title: "Buffers", kind: "number", cell: (it) => size(it.buffers), order: (it) => it.buffers },
 ];
 
-/** @param {import("../everyone.js").Answer<Usage[]>[]} answers */
-function card(answers) {
+/**
+ * @param {string[]} ids All members, even if the card shows only one.
+ * @param {import("../everyone.js").Answer<Usage[]>[]} answers
+ */
+function card(ids, answers) {
   if (answers.every((it) => it.value === null)) return null;
   const rows = totalsByUser(answers.flatMap((it) => it.value ?? []));
   const missing = answers.filter((it) => it.value === null).map((it) => it.id);
   const scope = missing.length > 0 ? `, without ${missing.join(", ")}` : "";
-  const table = html`<${SortedTable} rows=${rows} columns=${COLUMNS} first="Write cost"
+  const table = html`<${SortedTable} rows=${rows} columns=${[...COLUMNS, stopColumn(ids)]} first="Write cost"
     identity=${(/** @type {Usage} */ it) => it.user} max=${SHOWN_MAX} />`;
   return html`
     <${Card} title="Load by user" tools=${html`<span class="muted">Last 5 seconds${scope}</span>`}>
-      ${rows.length > 0 ? table : html`<${Empty}>No recent writes or large buffers.<//>`}
+      ${rows.length > 0 ? html`<div class="stacked">${table}</div>` : html`<${Empty}>No recent writes or large buffers.<//>`}
     <//>`;
 }
 
 /** @param {{node: import("../api.js").NodeStatus | null, only: string}} props */
 export const LoadByUser = ({ node, only }) =>
-  node && html`<${Everyone} node=${node} only=${only} load=${load} every=${3000}>${card}<//>`;
+  node &&
+  html`<${Everyone} node=${node} only=${only} load=${load} every=${3000}>${card.bind(null, idsOf(node))}<//>`;
