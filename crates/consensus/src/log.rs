@@ -225,10 +225,17 @@ impl Log {
         submitted
     }
 
-    /// Starts writing the queued batches even if none of them has `sync: true`. Does not block.
-    pub fn flush(&mut self) {
-        self.queue.flush();
+    /// Starts writing the queued batches even if none of them has `sync: true`, and returns the ID
+    /// of the last submitted batch. Does not block.
+    pub fn flush(&mut self) -> LogWriteId {
+        let last = self.queue.flush();
         while self.queue.step(&mut self.groups) {}
+        last
+    }
+
+    /// Returns whether the batch `id` and all earlier batches are durable.
+    pub fn is_durable(&self, id: LogWriteId) -> bool {
+        id <= self.queue.settled
     }
 
     /// Returns the result of the next completed batch, in the order of submission. This function

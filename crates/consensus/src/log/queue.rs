@@ -113,6 +113,8 @@ pub(super) struct WriteQueue {
     pub(super) failure: Option<WriteFailure>,
     /// Whether the current caller allows a short write to run on, and block, its own thread.
     pub(super) may_block: bool,
+    /// The last durable batch.
+    pub(super) settled: LogWriteId,
     clock: Arc<dyn Clock>,
     config: LogConfig,
     write_lane: Box<dyn Lane>,
@@ -159,7 +161,6 @@ pub(super) struct WriteQueue {
     timing: Option<WriteTiming>,
     done: VecDeque<WriteCompletion>,
     last_ticket: LogWriteId,
-    settled: LogWriteId,
     latency: RecentWriteLatencies,
     /// The durations of whole writes, including the handoff to the worker thread and back.
     writes: RecentWriteLatencies,
@@ -253,8 +254,9 @@ impl WriteQueue {
         self.batches.push_back((ticket, batch, bytes));
     }
 
-    pub(super) fn flush(&mut self) {
+    pub(super) fn flush(&mut self) -> LogWriteId {
         self.flush = !self.batches.is_empty();
+        self.last_ticket
     }
 
     pub(super) fn wake_with(&mut self, waker: &Waker) {

@@ -1,6 +1,6 @@
 //! Keeps ACL changes consistent: it tags commands with the ACL version that they were checked
-//! against, notifies front-ends of changes, and delays the reply to a change until all members have
-//! it (`docs/design/security.md`).
+//! against, notifies front-ends of changes, and delays the reply to a change until all members
+//! enforce it, even after a restart (`docs/design/security.md`).
 
 use std::collections::BTreeSet;
 use std::rc::Rc;
@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use quorate_api::Reply;
 use quorate_api::acl::{AclVersion, DEFAULT_USER, Roster};
+use quorate_consensus::log::LogWriteId;
 use quorate_consensus::peers::LinkKind;
 use quorate_consensus::{Index, NodeId};
 use quorate_env::Mono;
@@ -73,6 +74,9 @@ pub(crate) struct AclChangeTracker {
     spreading: Vec<PendingAclChange>,
     /// The members that await confirmation that this node has applied an index.
     asked: Vec<(NodeId, Index)>,
+    /// The log write that records the commit of the last change. A restart applies only the entries
+    /// that the log records as committed, so until then a restart would restore the old users.
+    commit_write: LogWriteId,
 }
 
 impl AclChangeTracker {
@@ -87,6 +91,7 @@ impl AclChangeTracker {
         let Some(changes) = changes else { return };
         // Announce the commit immediately, because the reply waits for the other members.
         on.tell_commit_to_all(index);
+        self.commit_write = on.log.borrow_mut().flush();
         if changes.is_empty() {
             return;
         }
@@ -133,12 +138,14 @@ impl AclChangeTracker {
             return false;
         }
         let (applied, now) = (on.applied(), on.now());
-        for (node, index) in self.asked.extract_if(.., |(_, index)| *index <= applied) {
+        let is_durable = on.log.borrow().is_durable(self.commit_write);
+        for (node, index) in self.asked.extract_if(.., |(_, at)| is_durable && *at <= applied) {
             // Ignore a failure: the requester also notices that the link is down.
             on.send_frame(node, LinkKind::Control, &Frame::UsersHave { index });
         }
-        let is_done =
-            |change: &mut PendingAclChange| change.missing.is_empty() || now >= change.until;
+        let is_done = |change: &mut PendingAclChange| {
+            (is_durable && change.missing.is_empty()) || now >= change.until
+        };
         let done: Vec<_> = self.spreading.extract_if(.., is_done).collect();
         let any = !done.is_empty();
         for PendingAclChange { waiter, reply, missing, .. } in done {
