@@ -44,8 +44,6 @@ pub(crate) struct AuthState {
     /// Equals `seen` (the version of the ACL users) if the user is unrestricted, so that commands
     /// skip the ACL check at that version. 0 if every command needs the check.
     free_at: u64,
-    /// The client logged in before the node had loaded the ACL users.
-    is_early: bool,
     /// The login timeout. When it fires, the connection of a client that has not logged in closes.
     alarm: Option<Sleep>,
     /// The next command has already waited for the node to catch up with the leader and learn the
@@ -190,7 +188,6 @@ impl Session {
         };
         let free_at = if is_free && self.unconfirmed.is_none() { version } else { 0 };
         let (server, id) = (&self.server, self.profile.id);
-        let is_early = server.is_loading();
         let alarm = match &who {
             AuthUser::Stranger => {
                 let connections = server.shared.registry.len();
@@ -204,7 +201,7 @@ impl Session {
             }
         };
         let has_waited = self.access.has_waited;
-        self.access = AuthState { who, seen: version, free_at, is_early, alarm, has_waited };
+        self.access = AuthState { who, seen: version, free_at, alarm, has_waited };
         self.node.act_under(self.access.acl_version());
         *self.profile.user.write() = self.access.name();
         self.replies.buffers.account().set_user(&self.access.name());
@@ -237,28 +234,11 @@ impl Session {
         match &self.access.who {
             // The node did not know the certificate's user when the client connected.
             AuthUser::Stranger if is_certified && !self.ending => self.log_in_unasked(),
-            AuthUser::Implied
-                if is_certified && self.access.is_early && self.server.password.is_none() =>
-            {
-                self.log_in_unasked();
-            }
+            _ if self.can_repeat_login() => self.log_in_unasked(),
             // The client used the configured password, which `--unlock` keeps valid even though
             // `default` now has ACL rules.
             AuthUser::Implied if default.is_some() && self.server.logins.is_unlocked() => {
                 self.log_in(AuthUser::Unlocked, Proof::Nothing);
-            }
-            AuthUser::Implied
-                if self.access.is_early
-                    && let Some(default) = default =>
-            {
-                // If the node has a password, the client has sent that password.
-                match self.server.logins.to_confirm(&Caller::Free(AclVersion::IMPLIED)) {
-                    Some(proof) if proof.holds_for(&default.user) => {
-                        self.log_in(AuthUser::Known(Arc::clone(default)), proof);
-                    }
-                    Some(_) => return false,
-                    None => self.log_in_unasked(),
-                }
             }
             _ if self.is_login_revoked(&users) => return false,
             // etcd's `auth enable` also ends the connections that needed no login.

@@ -1,9 +1,10 @@
 //! Rechecks a login after a read barrier (`docs/design/security.md`).
 //!
-//! A lagging node may accept a password that has been removed. The node replies to a login
-//! immediately, then catches up with the leader and verifies the login again. Commands that require
-//! the cluster wait for this confirmation. Local commands do not wait, because operators and
-//! monitoring systems need them most when there is no leader.
+//! A node that is loading, joining or lagging may accept a password that has been removed, or a
+//! client without a password although one is now required. The node replies to a login immediately,
+//! then catches up with the leader and verifies the login again. Commands that require the cluster
+//! wait for this confirmation. Local commands do not wait, because operators and monitoring systems
+//! need them most when there is no leader.
 
 pub(crate) mod unconfirmed;
 
@@ -32,14 +33,10 @@ const WORKER_TIMEOUT: Duration = Duration::from_secs(30);
 const WORKER_RETRY_PAUSE: Duration = Duration::from_millis(100);
 
 impl Session {
-    /// Logs the connection in as `who`. A login that depends on credentials (`proof`) stays
-    /// unconfirmed until the node has rechecked them after a read barrier.
+    /// Logs the connection in as `who`. A login that depends on the ACL users stays unconfirmed
+    /// until the node has rechecked its credentials (`proof`) after a read barrier.
     pub(crate) fn log_in(&mut self, who: AuthUser, proof: Proof) {
-        let is_final = match who {
-            AuthUser::Stranger | AuthUser::Unlocked => true,
-            AuthUser::Implied => self.server.password.is_none(),
-            AuthUser::Known(_) => false,
-        };
+        let is_final = matches!(who, AuthUser::Stranger | AuthUser::Unlocked);
         self.unconfirmed = (!is_final).then(|| {
             let since = self.server.env.clock.now();
             Box::new(UnconfirmedLogin { proof, since, barrier: ReadBarrierState::Wanted })
@@ -64,6 +61,17 @@ impl Session {
             // the login only if a command needs the confirmation.
             login.barrier = ReadBarrierState::Idle(Mono(Duration::MAX));
         }
+    }
+
+    /// Returns whether the connection can start over as a new one, instead of closing if its login
+    /// proves wrong. That requires an unconfirmed login without credentials, and no state that
+    /// depends on the login. The client may be about to send its password.
+    pub(crate) fn can_repeat_login(&self) -> bool {
+        self.unconfirmed.as_ref().is_some_and(|login| login.proof == Proof::Nothing)
+            && !self.profile.is_http.get()
+            && !self.receives_pushes()
+            && !self.node.is_waiting()
+            && self.multi.is_none()
     }
 
     /// Returns whether `users` reject the credentials of an unconfirmed login. If so, records a
@@ -157,6 +165,10 @@ impl Session {
         }
         match result {
             Err(error) => login.barrier = ReadBarrierState::Failed(error),
+            // Connections learn of changed users only after the loading.
+            Ok(()) if self.server.is_loading() => {
+                login.barrier = ReadBarrierState::Failed(Error::loading());
+            }
             Ok(()) => self.confirm_login(),
         }
         true

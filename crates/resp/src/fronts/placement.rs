@@ -107,7 +107,7 @@ impl Session {
     }
 
     /// Returns true if the connection receives messages, invalidations or the output of MONITOR.
-    fn receives_pushes(&self) -> bool {
+    pub(crate) fn receives_pushes(&self) -> bool {
         self.tracking.is_some()
             || self.feed.is_some()
             || self.profile.is_redirect_target.get()

@@ -1,5 +1,5 @@
-//! Tests that none of a user's commands takes effect after the user's deletion is acknowledged. The
-//! users write through every node while one node is partitioned.
+//! Tests that an acknowledged change of the users stays in force, although nodes are partitioned
+//! or restart.
 
 use std::cell::Cell;
 use std::rc::Rc;
@@ -9,11 +9,22 @@ use quorate_engine::EngineKind;
 use quorate_env::Env;
 use quorate_env::tasks::Task;
 use quorate_sim::resp::Frame;
+use quorate_sim::world::Kill;
 
+use crate::long::bulk;
 use crate::queues::Connection;
 use crate::sim::{Sim, ok};
 
 const ROUNDS: u64 = 4;
+/// The seed, the engine and the number of shards of each run.
+const RUNS: [(u64, EngineKind, u16); 4] = [
+    (1, EngineKind::Memory, 0),
+    (2, EngineKind::Memory, 0),
+    (3, EngineKind::Disk, 0),
+    (4, EngineKind::Memory, 2),
+];
+const SET_PASSWORD: &[&str] = &["ACL", "SETUSER", "default", ">pw"];
+const GET: &[&str] = &["GET", "secret"];
 
 /// Writes as `user` for as long as that user can authenticate.
 async fn write(env: Env, addr: String, user: String, written: Rc<Cell<u64>>) {
@@ -76,8 +87,7 @@ fn play(seed: u64, engine: EngineKind, shards: u16) -> Vec<String> {
 
 #[test]
 fn no_command_of_a_user_takes_effect_after_the_users_deletion_is_acknowledged() {
-    let (memory, disk) = (EngineKind::Memory, EngineKind::Disk);
-    for (seed, engine, shards) in [(1, memory, 0), (2, memory, 0), (3, disk, 0), (4, memory, 2)] {
+    for (seed, engine, shards) in RUNS {
         let trail = play(seed, engine, shards);
         for round in 0..ROUNDS {
             let (user, fence) = (format!("u{round}"), format!("no more of u{round}"));
@@ -85,5 +95,55 @@ fn no_command_of_a_user_takes_effect_after_the_users_deletion_is_acknowledged() 
             let last = trail.iter().rposition(|it| *it == user).expect("something written");
             assert!(last < fence, "seed {seed}: {user} has written after its fence");
         }
+    }
+}
+
+fn is_no_auth(frame: &Frame) -> bool {
+    matches!(frame, Frame::Error(text) if text.starts_with("NOAUTH"))
+}
+
+#[test]
+fn each_node_alone_requires_a_password_that_was_acknowledged_just_before_a_power_failure() {
+    for (seed, engine, shards) in RUNS {
+        let mut sim = Sim::of_three(seed, engine, shards, |_, _| ());
+        assert_eq!(sim.ask(1, &["SET", "secret", "v"]).0, ok());
+        assert_eq!(sim.ask(seed % 3 + 1, SET_PASSWORD).0, ok());
+        (1..=3).for_each(|number| sim.stop(number, Kill::Power));
+        for number in 1..=3 {
+            sim.start(number);
+            sim.run_for(Duration::from_secs(2));
+            let (reply, _) = sim.ask_all(number, &[&["READONLY"], GET]).remove(1);
+            assert!(is_no_auth(&reply), "seed {seed}, node {number}: {reply:?}");
+            sim.stop(number, Kill::Power);
+        }
+    }
+}
+
+#[test]
+fn only_connections_that_are_older_than_the_password_keep_their_access_without_it() {
+    const PAUSE: Duration = Duration::from_secs(12);
+    for (seed, engine, shards) in RUNS {
+        let mut sim = Sim::of_three(seed, engine, shards, |_, _| ());
+        assert_eq!(sim.ask(1, &["SET", "secret", "v"]).0, ok());
+        let older = sim.begin_in_parts(1, &[&["PING"], GET], PAUSE);
+        sim.run_for(Duration::from_secs(1));
+        (1..=2).for_each(|other| sim.cut_both_ways(3, other));
+        sim.until("one of the others leads", |sim| sim.leader().is_some_and(|it| it != 3));
+        assert_eq!(sim.ask(1, SET_PASSWORD).0, ok());
+
+        // Node 3 does not know the password yet, and admits these clients.
+        let stranger = sim.begin_in_parts(3, &[&["PING"], GET], PAUSE / 2);
+        let user = sim.begin_in_parts(3, &[&["PING"], &["AUTH", "pw"], GET], PAUSE / 2);
+        let subscriber = sim.begin(3, &[&["READONLY"], &["SUBSCRIBE", "news"]]);
+        sim.until("the client has subscribed", |_| subscriber.is_answered());
+        (1..=2).for_each(|other| sim.heal_both_ways(3, other));
+
+        let (reply, _) = sim.answers(stranger).remove(1);
+        assert!(is_no_auth(&reply), "seed {seed}: {reply:?}");
+        assert_eq!(sim.answers(user).remove(2).0, bulk("v"), "seed {seed}");
+        assert_eq!(sim.answers(older).remove(1).0, bulk("v"), "seed {seed}");
+        sim.ask_all(3, &[&["AUTH", "pw"], &["PUBLISH", "news", "private"]]);
+        sim.run_for(Duration::from_secs(1));
+        assert_eq!(subscriber.so_far().len(), 2, "seed {seed}: {:?}", subscriber.so_far());
     }
 }
