@@ -134,3 +134,18 @@ fn a_write_sent_to_all_nodes_at_once_takes_effect_once() {
         }
     }
 }
+
+#[test]
+fn a_repeated_put_gets_its_original_reply_although_the_memory_is_full() {
+    let cluster = Cluster::with_flags(1, &["--max-memory", "1mb"]);
+    let first = write(&cluster, 0, "PUT /v1/kv/pay", "payment-17", "100");
+    assert_eq!(first.status, 204);
+    cluster.tell(0, &["SET", "large", &"v".repeat(2 << 20)]);
+    until("the node reports the full memory", LONG, || {
+        let status = http::get(cluster.addr(0), "/v1/status").unwrap().text();
+        if status.contains("memory-full") { Ok(()) } else { Err(status) }
+    });
+    let again = write(&cluster, 0, "PUT /v1/kv/pay", "payment-17", "100");
+    assert_eq!((again.status, again.header("etag")), (204, first.header("etag")));
+    assert_eq!(write(&cluster, 0, "PUT /v1/kv/other", "payment-18", "100").status, 507);
+}

@@ -61,7 +61,7 @@ impl Replica {
     /// Accepts a command that the node itself issues. Unlike a client's stale read, the command
     /// does not subscribe this node to the leader's commit notifications.
     pub fn submit_internal(&mut self, pipeline: &SharedSessionState, call: &Call<'_>) {
-        if let Some(refusal) = self.refusal(call.db, call.spec, call.args) {
+        if let Some(refusal) = self.refusal(call, call.idempotency.is_some()) {
             return pipeline.refuse(refusal);
         }
         if quorate_api::scope::may_refuse(call.spec) {
@@ -311,14 +311,10 @@ impl Replica {
         if bytes + watched > COMMAND_BYTES_MAX {
             return Some(Ok(ReplyCause::TransactionTooLarge.reply()));
         }
-        calls.iter().find_map(|call| {
-            let (db, spec, args) = (call.db, call.spec, call.args.as_args());
-            // An idempotent request is not refused for its size here: it may be a repetition, whose
-            // first execution has used up the memory.
-            let is_new = transaction.idempotency.is_none();
-            let refusal = || staging::refusal_unstaged(self, db, spec, args);
-            let too_large = || is_new.then(refusal)?.map(Ok);
-            self.refusal(db, spec, args).or_else(too_large)
+        let may_repeat = transaction.idempotency.is_some();
+        calls.iter().map(OwnedCall::as_call).find_map(|call| {
+            let refusal = || staging::refusal_unstaged(self, call.db, call.spec, call.args);
+            self.refusal(&call, may_repeat).or_else(|| (!may_repeat).then(refusal)?.map(Ok))
         })
     }
 
@@ -345,8 +341,10 @@ impl Replica {
     }
 
     /// Validates a command before it is proposed, and returns the rejection, if any. Every replica
-    /// can apply a command that passes.
-    fn refusal(&self, db: u8, spec: &'static Spec, args: Args<'_>) -> Option<quorate_api::Answer> {
+    /// can apply a command that passes. A request with an idempotency key (`may_repeat`) is not
+    /// refused for lack of memory here, because an earlier attempt may have taken effect.
+    fn refusal(&self, call: &Call<'_>, may_repeat: bool) -> Option<quorate_api::Answer> {
+        let Call { db, spec, args, .. } = *call;
         if let Some(failure) = self.failure() {
             return Some(Err(failure));
         }
@@ -374,6 +372,7 @@ impl Replica {
         }
         // `is_exceeded` is from the last tick, so check again: a FLUSHALL frees memory at once.
         if self.limit.is_exceeded
+            && !may_repeat
             && spec.needs_free_space_for(args)
             && let Some(why) = memory_refusal(self, spec)
         {
