@@ -37,7 +37,7 @@ use crate::commands::read::reads::{ReadBatch, ReadQueues};
 use crate::commands::read::searches::{SearchQueue, deadline_of};
 use crate::commands::scripts::reads::{ReadScriptRunner, ScriptReadView};
 use crate::context::local::ReplicaContext;
-use crate::context::service::Timeout;
+use crate::context::service::timeouts::Progress;
 use crate::context::session::{ReplyHandle, Stopwatch, WEIGHED_BYTES_MIN, bytes_of};
 use crate::encoding::entry::{self, Part, PartDecoder};
 use crate::state::outcome::outcome_of;
@@ -131,6 +131,10 @@ impl QueuedRead {
     /// Returns whether the client has consumed its earlier replies, so that a large one may follow.
     fn has_space(&self) -> bool {
         !self.batch.waiters.iter().any(ReplyHandle::is_behind)
+    }
+
+    fn is_overdue(&self, on: &ReplicaContext) -> bool {
+        on.is_overdue(Progress::Executing, self.batch.since, false)
     }
 }
 
@@ -321,15 +325,15 @@ impl WorkerThreadReads {
 
     /// On each tick: fails overdue reads, cancels abandoned jobs, and starts the next long read.
     pub(super) fn on_tick(&mut self, on: &mut ReplicaContext) {
-        let now = on.now();
-        // If the disk is stalled, use the short timeout so that clients move to another node. As
-        // long as some disk reads complete, the others are only queued and get the long timeout.
-        let is_stalled = now.since(self.disk_progress_at) > on.settings.patience;
-        let disk_timeout =
-            if is_stalled { on.settings.patience } else { on.duration(Timeout::Long) };
+        // As long as some disk reads complete, the others are only queued.
+        let is_stalled = on.is_overdue(Progress::Stalled, self.disk_progress_at, false);
         let is_late = |_: &u64, job: &mut RunningReadJob| {
-            now.since(job.batch.since)
-                > if job.is_from_disk { disk_timeout } else { on.duration(Timeout::Long) }
+            let progress = if is_stalled && job.is_from_disk {
+                Progress::Stalled
+            } else {
+                Progress::Executing
+            };
+            on.is_overdue(progress, job.batch.since, false)
         };
         for (_, job) in Vec::from_iter(self.running.extract_if(.., is_late)) {
             job.cancel();
@@ -340,8 +344,7 @@ impl WorkerThreadReads {
         for job in self.running.values().filter(|job| job.batch.is_abandoned()) {
             job.cancel();
         }
-        let patience = on.duration(Timeout::Long);
-        while let Some(read) = self.queued.pop_front_if(|it| now.since(it.batch.since) > patience) {
+        while let Some(read) = self.queued.pop_front_if(|it| it.is_overdue(on)) {
             let reason = "this read timed out in the queue for very large reads, which run one \
                 at a time and wait for memory; retry later";
             on.free(Box::new(read.view));
@@ -353,15 +356,12 @@ impl WorkerThreadReads {
 
     /// Removes the queued searches whose clients have left, or that have waited too long.
     fn fail_overdue_searches(&mut self, on: &mut ReplicaContext) {
-        let (now, wait_max) = (on.now(), on.duration(Timeout::Long));
+        let now = on.now();
         let has_timed_out = |search: &QueuedRead| search.deadline.is_some_and(|it| it < now);
-        let is_overdue = |search: &QueuedRead| {
-            has_timed_out(search)
-                || now.since(search.batch.since) > wait_max
-                || search.batch.is_abandoned()
-        };
         for queue in [&mut self.searches, &mut self.long_searches] {
-            for search in queue.extract(now, is_overdue) {
+            let ends =
+                |it: &QueuedRead| has_timed_out(it) || it.is_overdue(on) || it.batch.is_abandoned();
+            for search in queue.extract(now, ends) {
                 let reason = "this search timed out in the queue for searches; retry later";
                 let answer = match has_timed_out(&search) {
                     true => Ok(timed_out()),

@@ -1,9 +1,7 @@
-//! Moves the blocked commands of this node's clients from one [`BlockedClientState`] to the next,
-//! and decides how long the node waits for the outcome of a pop.
+//! Moves the blocked commands of this node's clients from one [`BlockedClientState`] to the next.
 
 use std::pin::Pin;
 use std::task::{Context, Poll};
-use std::time::Duration;
 
 use quorate_api::delivery::Presence;
 use quorate_api::{Answer, Error, Reply};
@@ -18,30 +16,13 @@ use super::clients::{
     BlockedClientState, LeaderRegistrationState, RelayedLivenessProbe, UnblockReason,
 };
 use crate::context::availability::shutting_down;
-use crate::context::local::ReplicaContext;
 use crate::context::session::{ReplyHandle, SharedSessionState};
 use crate::encoding::entry::{self, Part};
 use crate::encoding::frames::tickets::{BlockedClientRegistrationEpoch, BlockedCommandMessage};
 use crate::state::rights;
 
-/// How long a client waits for a majority to decide whether an element was popped for the client.
-const CLIENT_TIMEOUT: Duration = Duration::from_secs(30);
-/// How long the node itself waits to learn whether an element was popped for a client, so that a
-/// popped element can be pushed back after the client has gone.
-const OUTCOME_TIMEOUT: Duration = Duration::from_secs(600);
 /// The approximate size limit for a frame that registers blocked commands with the leader.
 const FRAME_BYTES: usize = 256 * 1024;
-
-/// Returns whether the node keeps waiting for the outcome of a pop, or of pushing an undelivered
-/// element back, which has been unknown from `since` on. Disconnects a client that has waited too
-/// long.
-pub(crate) fn awaits_outcome(on: &ReplicaContext, waiter: &ReplyHandle, since: Mono) -> bool {
-    let waited = on.now().since(since);
-    if waited <= on.settings.pace.outlasting_election(CLIENT_TIMEOUT) {
-        return true;
-    }
-    waiter.disconnect_client() && waited <= OUTCOME_TIMEOUT
-}
 
 impl Tickets<'_> {
     /// Blocks the client of `waiter`, whose command has found no element. `part` is the command's
@@ -228,9 +209,7 @@ impl Tickets<'_> {
         for ticket in self.clients.take_overdue(now) {
             self.end_wait(ticket, UnblockReason::TimeOut);
         }
-        for ticket in
-            self.clients.undecided(|waiter, since| !awaits_outcome(self.on, waiter, since))
-        {
+        for ticket in self.clients.undecided(|waiter, since| !self.on.awaits_pop(waiter, since)) {
             let unknown =
                 "no leader confirmed in time whether this blocking command consumed an element";
             self.settle_wait(ticket, Err(Error::unknown(unknown)));

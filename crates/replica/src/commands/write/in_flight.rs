@@ -14,7 +14,6 @@ use quorate_consensus::{Index, NodeId, Term};
 use quorate_env::Mono;
 
 use crate::commands::propose::free_space::EntryGrowthBounds;
-use crate::commands::tickets::lifecycle::awaits_outcome;
 use crate::commands::write::batch::LocalWriteBatch;
 use crate::context::local::ReplicaContext;
 use crate::context::service::timeouts::Progress;
@@ -177,7 +176,7 @@ impl InFlight {
             }
             let overdue = batch.detach(|waiter, _| {
                 // An element that is popped after its pop has timed out would be lost.
-                let awaits_element = waiter.guards_element() && awaits_outcome(on, waiter, since);
+                let awaits_element = waiter.guards_element() && on.awaits_pop(waiter, since);
                 !awaits_element && on.is_overdue(Progress::InFlight, since, waiter.is_for_worker())
             });
             if !overdue.is_empty() {

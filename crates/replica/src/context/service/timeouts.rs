@@ -8,9 +8,15 @@ use quorate_env::Mono;
 
 use super::{DiskFault, ServiceState, Timeout};
 use crate::context::local::ReplicaContext;
+use crate::context::session::ReplyHandle;
 
 /// The long timeout is this multiple of the configured one: 30 seconds by default.
 const LONG_TIMES: u32 = 10;
+/// How long a client waits for a majority to decide whether an element was popped for the client.
+const POP_CLIENT_TIMEOUT: Duration = Duration::from_secs(30);
+/// How long the node itself waits to learn whether an element was popped for a client, so that a
+/// popped element can be pushed back after the client has gone.
+const POP_OUTCOME_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// How far a command has come.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -18,6 +24,10 @@ pub(crate) enum Progress {
     Waiting,
     /// The write was proposed or forwarded, and may take effect.
     InFlight,
+    /// The read runs on a worker thread, or is queued for one.
+    Executing,
+    /// The read needs the disk, which has completed no read for the short timeout.
+    Stalled,
 }
 
 impl ReplicaContext {
@@ -34,7 +44,8 @@ impl ReplicaContext {
     pub(crate) fn timeout(&self, progress: Progress) -> Duration {
         self.duration(match (self.service.timeout(), progress) {
             // The next leader may still commit the write, and a result is better than none.
-            (Timeout::Election, Progress::InFlight) => Timeout::Short,
+            (Timeout::Election, Progress::InFlight) | (_, Progress::Stalled) => Timeout::Short,
+            (_, Progress::Executing) => Timeout::Long,
             (timeout, Progress::Waiting | Progress::InFlight) => timeout,
         })
     }
@@ -50,6 +61,14 @@ impl ReplicaContext {
             self.timeout(progress)
         };
         self.now().since(since) > timeout
+    }
+
+    /// Returns whether the node keeps waiting for the outcome of a pop, or of pushing an
+    /// undelivered element back. Disconnects a client that has waited too long.
+    pub(crate) fn awaits_pop(&self, waiter: &ReplyHandle, since: Mono) -> bool {
+        let waited = self.now().since(since);
+        waited <= self.settings.pace.outlasting_election(POP_CLIENT_TIMEOUT)
+            || (waiter.disconnect_client() && waited <= POP_OUTCOME_TIMEOUT)
     }
 
     /// Returns the error for a command that has timed out in its session.
