@@ -15,7 +15,7 @@ class ReplyError(str):
     """An error reply."""
 
 
-NOT_APPLIED = ("TRYAGAIN", "CLUSTERDOWN", "OVERLOADED", "LOADING")
+NOT_APPLIED = ("TRYAGAIN", "CLUSTERDOWN", "OVERLOADED", "LOADING", "MISCONF")
 
 
 class Resp:

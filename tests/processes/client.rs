@@ -73,7 +73,7 @@ impl Link {
             Err(error) => error,
         };
         match error.code() {
-            Some("TRYAGAIN" | "CLUSTERDOWN" | "LOADING" | "OVERLOADED") => {
+            Some("TRYAGAIN" | "CLUSTERDOWN" | "LOADING" | "MISCONF" | "OVERLOADED") => {
                 Outcome::NotApplied(error.to_string())
             }
             Some("UNKNOWN") => Outcome::Unknown(error.to_string()),

@@ -5,7 +5,7 @@
 use std::borrow::Cow;
 
 use quorate_api::command::missing;
-use quorate_api::error::cause::is_cluster_down;
+use quorate_api::error::cause::{Cause, is_cluster_down};
 use quorate_api::limits::{COMMAND_BYTES_MAX, VALUE_BYTES_MAX};
 use quorate_api::{Error, ErrorCode, Reply, ReplyError};
 
@@ -23,7 +23,15 @@ pub fn failure(error: &Error) -> (&'static str, Cow<'_, str>) {
             ("BUSY", format!("nothing was changed: {reason}").into())
         }
         Error::NotApplied { reason, hint } => {
-            let word = if is_cluster_down(error) { "CLUSTERDOWN" } else { "TRYAGAIN" };
+            // Deletions and pops still run on a full disk. After `TRYAGAIN`, go-redis would resend
+            // a whole pipeline, including the commands that have run.
+            let word = if error.is_disk_full() || Cause::NodeDiskFull.is_cause_of(error) {
+                "MISCONF"
+            } else if is_cluster_down(error) {
+                "CLUSTERDOWN"
+            } else {
+                "TRYAGAIN"
+            };
             let text = match hint {
                 Some(hint) => format!("nothing was changed: {reason} (try {hint})"),
                 None => format!("nothing was changed: {reason}"),

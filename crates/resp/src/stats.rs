@@ -64,8 +64,8 @@ pub(crate) fn add(counter: &Cell<u64>, count: u64) {
 
 /// Returns true if `word` begins one of Quorate's own errors. Scripts can make up other words.
 pub(crate) fn is_built_in(word: &str) -> bool {
-    const FAILURES: [&str; 6] =
-        ["CLUSTERDOWN", "LOADING", "NOGROUP", "OVERLOADED", "TRYAGAIN", "UNKNOWN"];
+    const FAILURES: [&str; 7] =
+        ["CLUSTERDOWN", "LOADING", "MISCONF", "NOGROUP", "OVERLOADED", "TRYAGAIN", "UNKNOWN"];
     FAILURES.contains(&word) || ReplyError::from_spelled(format!("{word} ")).code != ErrorCode::Own
 }
 

@@ -74,7 +74,7 @@ const BRANCHES: &[&str] = &[
     "Lose in /data/log",
     "Stray in /data/log",
     "TRYAGAIN nothing was changed: leadership changed",
-    "TRYAGAIN nothing was changed: the disk of",
+    "MISCONF nothing was changed: the disk of",
     "UNKNOWN the command may or may not",
     "CLUSTERDOWN nothing was changed: no leader",
     "Flip in /data/log",

@@ -20,11 +20,12 @@ pub const SILENCE_MAX: Duration = Duration::from_secs(60);
 const CONNECT_TIME_MAX: Duration = Duration::from_secs(5);
 const READ_BYTES: usize = 256 * 1024;
 /// The error codes with which Quorate and Redis report a temporary condition.
-const TEMPORARY: [&str; 8] = [
+const TEMPORARY: [&str; 9] = [
     "BUSY",
     "CLUSTERDOWN",
     "LOADING",
     "MASTERDOWN",
+    "MISCONF",
     "NOMASTERLINK",
     "OVERLOADED",
     "TRYAGAIN",

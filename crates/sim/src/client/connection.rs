@@ -371,7 +371,7 @@ fn encode_operation(commands: &[Command], into: &mut Vec<u8>) {
 
 /// The error codes which guarantee that a command has not taken effect and never will.
 pub(super) const NOT_APPLIED: &[&str] =
-    &["TRYAGAIN", "CLUSTERDOWN", "LOADING", "OVERLOADED", "EXECABORT"];
+    &["TRYAGAIN", "CLUSTERDOWN", "LOADING", "MISCONF", "OVERLOADED", "EXECABORT"];
 
 /// Like [`outcome`], but also accepts the refusals that the command families of `clients` cause.
 fn outcome_for(clients: &Clients, commands: &[Command], frames: Vec<Frame>) -> Outcome {

@@ -436,7 +436,7 @@ async fn hear(stream: &mut Box<dyn Stream>, mut told: impl FnMut(Frame)) {
 /// Returns true for an error code which guarantees that the command has not taken effect and never
 /// will.
 pub(crate) fn is_not_applied(frame: &Frame) -> bool {
-    let words = ["TRYAGAIN", "CLUSTERDOWN"];
+    let words = ["TRYAGAIN", "CLUSTERDOWN", "MISCONF"];
     matches!(frame, Frame::Error(text) if words.iter().any(|word| text.starts_with(word)))
 }
 
