@@ -18,7 +18,7 @@ use crate::context::mailbox::{Finished, ResultSender};
 const MEASUREMENT_INTERVAL: Duration = Duration::from_secs(1);
 
 pub(crate) struct Volume {
-    log: SharedLog,
+    pub(crate) log: SharedLog,
     pub(crate) lane: Box<dyn Lane>,
     results: ResultSender,
     measurement_started_at: Option<Mono>,

@@ -1,6 +1,7 @@
 //! Streams an RDB file from a node, in the same way as a backup.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_api::backup::Export;
@@ -15,6 +16,9 @@ use crate::node::Node;
 /// all values that are overwritten during the export.
 const EXPORTS_MAX: usize = 4;
 const CHUNK_BYTES: usize = 256 * 1024;
+/// How long an export waits for the log. Data must remain exportable from a full or stalled disk.
+const SYNC_TIME_MAX: Duration = Duration::from_secs(1);
+const SYNC_PAUSE: Duration = Duration::from_millis(2);
 
 struct ExportStream {
     file: RdbFile,
@@ -70,7 +74,7 @@ pub(crate) async fn export(
     consistency: Consistency,
 ) -> Result<Backup, Error> {
     barrier(&node, consistency).await?;
-    begin(node, export)
+    Ok(once_commit_is_durable(&node, begin(node.clone(), export)?).await)
 }
 
 impl Node {
@@ -85,8 +89,21 @@ impl Node {
         consistency: Consistency,
     ) -> Result<(Holding, Backup), Error> {
         barrier(self, consistency).await?;
-        Ok((self.holding()?, begin(self.clone(), export)?))
+        let (holding, file) = (self.holding()?, begin(self.clone(), export)?);
+        Ok((holding, once_commit_is_durable(self, file).await))
     }
+}
+
+/// Returns `file` once the log records that the exported entries are committed. A restart without a
+/// majority applies only those entries, and must not replace a saved file with an older state.
+async fn once_commit_is_durable(node: &Node, file: Backup) -> Backup {
+    let (clock, write) =
+        node.with(|it| (it.local.env.clock.clone(), it.volume.log.borrow_mut().flush()));
+    let deadline = clock.now() + SYNC_TIME_MAX;
+    while !node.with(|it| it.volume.log.borrow().is_durable(write)) && clock.now() < deadline {
+        clock.sleep(SYNC_PAUSE).await;
+    }
+    file
 }
 
 fn begin(node: Node, export: Export) -> Result<Backup, Error> {
