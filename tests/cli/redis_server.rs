@@ -350,6 +350,58 @@ fn the_error_for_a_large_incomplete_write_or_zero_padding_names_the_length_that_
     assert_eq!(service.start("--appendonly yes").ask("GET counter"), "3");
 }
 
+/// Starts the service `number` as a member of the cluster of all `services`.
+fn start_member(services: &[Service], number: usize, args: &str) -> Node {
+    let secret = services[0].root.path().join("secret");
+    fs::write(&secret, "a secret of sufficient length").unwrap();
+    let members = Vec::from_iter(services.iter().map(|service| service.listen.as_str())).join(",");
+    let mut command = services[number].command(args);
+    command.env("QUORATE_CLUSTER_SECRET_FILE", &secret).env("QUORATE_JOIN", &members);
+    if number > 0 {
+        command.env("QUORATE_ID", format!("n{number}"));
+    }
+    services[number].start_command(&mut command)
+}
+
+fn wait_for_three_voters(service: &Service) {
+    until("three voters", || {
+        let list = run(&["member", "list", "--addr", &service.listen]).out;
+        let is_voter = |row: &&str| row.split_whitespace().nth(3) == Some("yes");
+        (list.lines().filter(is_voter).count() == 3).then_some(())
+    });
+}
+
+#[test]
+fn a_member_without_requirepass_requires_the_password_of_the_first_node() {
+    let services = [Service::new(), Service::new()];
+    assert_eq!(services[0].start("--requirepass secret").process.terminate(), Some(0));
+    let _first = start_member(&services, 0, "--requirepass secret");
+    assert_eq!(services[0].converse(&["AUTH secret", "SET k v"], 2), ["+OK", "+OK"]);
+    let second = start_member(&services, 1, "");
+    until("the second node has the users", || {
+        let reply = ask(&second.addr, "GET k")?;
+        assert_ne!(reply, "v", "a client without the password was served");
+        reply.starts_with("-NOAUTH").then_some(())
+    });
+    assert_eq!(services[1].converse(&["AUTH secret", "STRLEN k"], 2), ["+OK", ":1"]);
+}
+
+#[test]
+fn a_member_that_restarts_without_a_majority_saves_no_older_state() {
+    let services = [Service::new(), Service::new(), Service::new()];
+    assert_eq!(services[0].start("").process.terminate(), Some(0));
+    let nodes = [0, 1, 2].map(|number| start_member(&services, number, ""));
+    wait_for_three_voters(&services[0]);
+    assert_eq!(services[0].converse(&["SET last write", "SAVE"], 2), ["+OK", "+OK"]);
+    for mut node in nodes {
+        node.process.signal(Signal::KILL);
+        node.process.wait();
+    }
+    assert_eq!(start_member(&services, 0, "").process.terminate(), Some(0));
+    fs::remove_dir_all(services[0].path("quorate")).unwrap();
+    assert_eq!(services[0].start("").ask("GET last"), "write");
+}
+
 #[test]
 fn the_node_grows_into_three_without_an_export() {
     let services = [Service::new(), Service::new(), Service::new()];
@@ -360,24 +412,9 @@ fn the_node_grows_into_three_without_an_export() {
     assert_eq!(services[1].start("--appendonly yes").process.terminate(), Some(0));
     fs::remove_dir_all(services[1].path("quorate")).unwrap();
 
-    let secret = services[0].root.path().join("secret");
-    fs::write(&secret, "a secret of sufficient length").unwrap();
-    let members = services.each_ref().map(|service| service.listen.as_str()).join(",");
-    let start = |number: usize| {
-        let service = &services[number];
-        let mut command = service.command("--appendonly yes");
-        command.env("QUORATE_CLUSTER_SECRET_FILE", &secret).env("QUORATE_JOIN", &members);
-        if number > 0 {
-            command.env("QUORATE_ID", format!("n{number}"));
-        }
-        service.start_command(&mut command)
-    };
+    let start = |number| start_member(&services, number, "--appendonly yes");
     let mut nodes = [0, 1, 2].map(start);
-    until("three voters", || {
-        let list = run(&["member", "list", "--addr", &services[0].listen]).out;
-        let is_voter = |row: &&str| row.split_whitespace().nth(3) == Some("yes");
-        (list.lines().filter(is_voter).count() == 3).then_some(())
-    });
+    wait_for_three_voters(&services[0]);
     assert_eq!(nodes[0].ask("INCR counter"), ":4");
     assert_eq!(ask(&services[1].listen, "GET counter").as_deref(), Some("4"));
     let checked = run(&["doctor", "--addr", &services[0].listen]);

@@ -40,7 +40,7 @@ use self::translation::RedisConfig;
 use crate::failure::Failure;
 use crate::flags::foreign::PROTECTED_MODE_VARIABLE;
 use crate::serve::{self, Harness, allocator, logging};
-use crate::settings::Settings;
+use crate::settings::{REQUIREPASS, Settings};
 use crate::{USAGE_CODE, private};
 
 const NAMES: [&str; 2] = ["redis-server", "valkey-server"];
@@ -99,6 +99,10 @@ fn start(args: &[OsString], version: &'static str) -> Result<(), Failure> {
     let layers = |flags| serve::layers(flags, |name| std::env::var_os(name));
     config.complete(&layers(config.flags.clone())?).map_err(Failure::Usage)?;
     let mut settings = Settings::check(&layers(config.flags.clone())?)?;
+    // Without a cluster secret, a new member must prove that it has the password.
+    if !settings.server.node.secret.is_empty() {
+        config.users.share_password(config.flags.get(REQUIREPASS).map(str::to_owned));
+    }
     // Order matters: this may execute the binary again, which must not interrupt an import.
     allocator::tune();
     // Order matters: a process that `tune` executes must inherit the operator's umask.

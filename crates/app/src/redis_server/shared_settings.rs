@@ -5,8 +5,8 @@
 //! directive. A member of a larger cluster applies only the directives that it has. Its restart is
 //! not a restart of the service, and must not disable notifications that an application enabled.
 //!
-//! `requirepass` is not written to the log. It overrides the stored passwords of `default` on this
-//! node only, so an old password stops working even without a quorum or disk space.
+//! `requirepass` overrides the stored passwords of `default` on this node only, so an old password
+//! stops working even without a quorum or disk space.
 
 use std::rc::Rc;
 use std::time::Duration;

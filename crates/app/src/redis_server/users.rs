@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use quorate::{Bytes, Env};
-use quorate_api::acl::{Roster, User, UserChanges};
+use quorate_api::acl::{Roster, User, UserChanges, Users};
 use quorate_api::limits::USERS_MAX;
 use quorate_api::{Api, CommandId, Handle, Reply};
 
@@ -31,6 +31,8 @@ const RETRY_PAUSE_MAX: Duration = Duration::from_secs(5);
 pub(super) struct ConfiguredUsers {
     by_name: BTreeMap<String, User>,
     has_file: bool,
+    /// The password that the cluster must store, unless `default` already has one.
+    shared_password: Option<String>,
     /// One warning for each user with rules for commands that Quorate does not have.
     pub(super) warnings: Vec<String>,
 }
@@ -98,6 +100,14 @@ impl ConfiguredUsers {
         }
     }
 
+    /// Makes the start store `requirepass` for a `default` without a password. A member that lacks
+    /// the directive would otherwise give all clients access to the whole cluster.
+    pub(super) fn share_password(&mut self, requirepass: Option<String>) {
+        if self.default_user().is_none() {
+            self.shared_password = requirepass;
+        }
+    }
+
     /// Returns the changes since the last start of the node in `data_dir`.
     pub(super) fn update(&self, data_dir: &Path) -> Result<UserUpdate, String> {
         let names = BTreeSet::from_iter(self.by_name.keys().cloned());
@@ -111,13 +121,15 @@ impl ConfiguredUsers {
             (Bytes::from(name.clone()), self.by_name.get(name).cloned().or_else(reset))
         };
         let changes = all.iter().map(change).collect();
-        Ok(UserUpdate { changes, names, data_dir: data_dir.to_owned() })
+        let shared_password = self.shared_password.clone();
+        Ok(UserUpdate { changes, shared_password, names, data_dir: data_dir.to_owned() })
     }
 }
 
 /// The changes that one start makes to the cluster's users.
 pub(super) struct UserUpdate {
     pub(super) changes: UserChanges,
+    shared_password: Option<String>,
     /// The names of the configured users.
     names: BTreeSet<String>,
     data_dir: PathBuf,
@@ -127,7 +139,7 @@ impl UserUpdate {
     /// Stores the changes, which must be pending in `roster`. Retries for as long as the node runs,
     /// because the users can't work without a quorum anyway.
     pub(super) async fn store(self, env: &Env, api: &dyn Api, node: &Handle, roster: &Roster) {
-        if self.changes.is_empty() {
+        if self.changes.is_empty() && self.shared_password.is_none() {
             return;
         }
         let mut pause = RETRY_PAUSE_MIN;
@@ -152,19 +164,39 @@ impl UserUpdate {
         // Deletions come first, because the number of users is limited.
         changes.sort_by_key(|(_, wanted)| wanted.is_some());
         for (name, wanted) in changes {
-            let (id, args) = match (wanted, stored.record(name)) {
-                (None, _) => (CommandId::AclDelete, internal::args(CommandId::AclDelete, &[name])),
-                (Some(user), Some(old)) => {
-                    (CommandId::AclPut, user.in_place_of(&old.user, name, old.changed))
-                }
-                (Some(user), None) => (CommandId::AclPut, user.in_place_of(user, name, 0)),
-            };
-            if internal::write(node, id, args).await? == Reply::Nil {
-                return Err("another client has changed a user at the same time".to_owned());
-            }
+            replace(node, &stored, name, wanted.as_ref()).await?;
         }
-        api.catch_up().await.map_err(|error| error.to_string())
+        api.catch_up().await.map_err(|error| error.to_string())?;
+        let (stored, name) = (roster.applied(), DEFAULT.as_bytes());
+        let mut default = stored.record(name).map_or(User::implied(None), |it| it.user.clone());
+        if let Some(password) = &self.shared_password
+            && default.has_no_password()
+        {
+            default.set(format!(">{password}").as_bytes()).map_err(|wrong| wrong.to_string())?;
+            replace(node, &stored, name, Some(&default)).await?;
+        }
+        Ok(())
     }
+}
+
+/// Replaces or deletes the user `name`, unless that user has changed since `stored`.
+async fn replace(
+    node: &Handle,
+    stored: &Users,
+    name: &[u8],
+    wanted: Option<&User>,
+) -> Result<(), String> {
+    let (id, args) = match (wanted, stored.record(name)) {
+        (None, _) => (CommandId::AclDelete, internal::args(CommandId::AclDelete, &[name])),
+        (Some(user), Some(old)) => {
+            (CommandId::AclPut, user.in_place_of(&old.user, name, old.changed))
+        }
+        (Some(user), None) => (CommandId::AclPut, user.in_place_of(user, name, 0)),
+    };
+    if internal::write(node, id, args).await? == Reply::Nil {
+        return Err("another client has changed a user at the same time".to_owned());
+    }
+    Ok(())
 }
 
 fn read_names(data_dir: &Path) -> Result<BTreeSet<String>, String> {
