@@ -10,11 +10,11 @@ use std::path::Path;
 use arbitrary::Arbitrary;
 use libfuzzer_sys::fuzz_target;
 use quorate_api::{OwnedArgs, command};
-use quorate_engine::testing::Attended;
+use quorate_engine::testing::ThreadedEngine;
 use quorate_engine::{DiskFactory, DiskOptions, Engine, EngineFactory, MemoryEngine};
 use quorate_fuzz::model::ModelEngine;
 use quorate_keyspace::snapshot::{Restore, export};
-use quorate_keyspace::{Keyspace, Moment};
+use quorate_keyspace::{EntryStamp, Keyspace};
 
 #[derive(Arbitrary, Debug)]
 enum Argument {
@@ -59,7 +59,7 @@ fn on_disk(factory: &DiskFactory, dir: &Path) -> Box<dyn Engine> {
     let mut fresh = factory.fresh(dir).expect("a new one");
     fresh.seal(b"").expect("there is space");
     // Run the engine's background work inline, so that a finding is reproducible.
-    Box::new(Attended::inline(fresh))
+    Box::new(ThreadedEngine::inline(fresh))
 }
 
 fn engines(factory: &DiskFactory, dir: &Path) -> Vec<Box<dyn Engine>> {
@@ -112,7 +112,7 @@ fuzz_target!(|steps: Vec<Step>| {
         now_ms += u64::from(step.wait_ms);
         let mut replies = keyspaces.iter_mut().map(|keyspace| {
             let index = keyspace.applied() + 1;
-            keyspace.begin(Moment { index, timestamp_ms: now_ms, seed: index });
+            keyspace.begin(EntryStamp { index, timestamp_ms: now_ms, seed: index });
             let reply = keyspace.apply(step.db % 16, spec, args.as_args()).expect("applied");
             if step.housekeep {
                 keyspace.housekeep(3, 3).expect("kept");

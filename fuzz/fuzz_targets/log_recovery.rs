@@ -9,11 +9,11 @@ use std::path::Path;
 
 use libfuzzer_sys::fuzz_target;
 use quorate_consensus::log::{Log, LogBatch, LogConfig, LogEntry};
-use quorate_consensus::{GroupId, Index, ReplicaResourceShare, Term};
+use quorate_consensus::{GroupId, Index, ResourceShare, Term};
 
 const CONFIG: LogConfig = LogConfig {
     segment_bytes: 16 * 1024,
-    share: ReplicaResourceShare::WHOLE,
+    share: ResourceShare::WHOLE,
     reserve_bytes: 1024,
     retry_after: std::time::Duration::from_secs(1),
 };

@@ -4,7 +4,7 @@
 
 use libfuzzer_sys::fuzz_target;
 use quorate_api::{Args, Span};
-use quorate_resp::decode::{DecodeResult, Decoder, AuthStatus};
+use quorate_resp::decode::{AuthStatus, DecodeResult, Decoder};
 
 /// Decodes `input` in chunks of `step` bytes. Returns the commands, and whether decoding ended with
 /// an error.

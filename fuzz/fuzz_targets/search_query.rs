@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use libfuzzer_sys::fuzz_target;
 use quorate_search::{
     Collector, Definition, Document, Error, Field, Plan, Search, Term, TermFormat, Terms, Value,
-    Values, WORDS_POSITION, Work, terms, word_terms,
+    Values, WORDS_POSITION, WorkBudget, terms, word_terms,
 };
 
 /// The work per document. A small budget keeps each run short.
@@ -47,12 +47,12 @@ fn run(input: &[u8]) -> Result<(), Error> {
     let hashes = Vec::from_iter(lines.map(Hash));
     let mut statistics = search.statistics().unwrap_or_default();
     for hash in &hashes {
-        statistics.add(&definition, hash, &mut Work::new(RECORDS_MAX))?;
+        statistics.add(&definition, hash, &mut WorkBudget::new(RECORDS_MAX))?;
     }
     let mut collector = Collector::new(&search, &statistics);
     let mut matches = 0;
     for (number, hash) in hashes.iter().enumerate() {
-        let mut work = Work::new(RECORDS_MAX);
+        let mut work = WorkBudget::new(RECORDS_MAX);
         let posted = terms(&definition, hash, TermFormat::Six, &mut work)?;
         let words = word_terms(&definition, hash, &mut work)?.terms;
         if collector.offer(&number.to_be_bytes(), hash, &mut work)? {

@@ -6,7 +6,7 @@ use std::ops::{Bound, ControlFlow};
 
 use bytes::Bytes;
 use quorate_engine::engine::Visitor;
-use quorate_engine::{Engine, EngineError, EngineStats, Found, Reader, View};
+use quorate_engine::{Engine, EngineError, EngineStats, FoundValue, Reader, View};
 
 /// A reference engine that stores its records in a `BTreeMap` and tracks the applied index.
 #[derive(Clone, Debug, Default)]
@@ -16,8 +16,8 @@ pub struct ModelEngine {
 }
 
 impl Reader for ModelEngine {
-    fn get(&self, key: &[u8]) -> Result<Option<Found<'_>>, EngineError> {
-        Ok(self.records.get(key).map(Found::Lent))
+    fn get(&self, key: &[u8]) -> Result<Option<FoundValue<'_>>, EngineError> {
+        Ok(self.records.get(key).map(FoundValue::Lent))
     }
 
     fn visit(&self, from: &[u8], to: &[u8], visitor: Visitor<'_>) -> Result<(), EngineError> {
@@ -47,7 +47,7 @@ impl ModelEngine {
 
 fn show<'a>(records: impl Iterator<Item = (&'a Vec<u8>, &'a Bytes)>, visitor: Visitor<'_>) {
     for (key, value) in records {
-        if visitor(key, &Found::Lent(value)) == ControlFlow::Break(()) {
+        if visitor(key, &FoundValue::Lent(value)) == ControlFlow::Break(()) {
             break;
         }
     }

@@ -1,11 +1,11 @@
 //! Checks that every value read from an RDB file or a RESTORE payload survives a round trip through
 //! DUMP, import and export.
 
-use quorate_api::backup::Export;
+use quorate_api::backup::ExportOptions;
 use quorate_api::{OwnedArgs, Reply, command};
 use quorate_engine::MemoryEngine;
-use quorate_keyspace::{CLUSTER_FORMAT, Keyspace, Moment};
-use quorate_rdb::{Dump, Error, Piece, Reader, Rebuild, Target, dump};
+use quorate_keyspace::{CLUSTER_FORMAT, EntryStamp, Keyspace};
+use quorate_rdb::{CommandBuilder, Dump, Error, Piece, Reader, Target, dump};
 
 /// The size limit for a value. A few compressed bytes can expand to a value that takes seconds to
 /// process.
@@ -19,7 +19,7 @@ pub fn pieces(
 ) -> Result<Option<Vec<Piece>>, Error> {
     let (mut all, mut bytes) = (Vec::new(), 0);
     while let Some(piece) = next()? {
-        assert!(piece.elements() <= quorate_rdb::Fill::ELEMENTS_MAX + 1);
+        assert!(piece.elements() <= quorate_rdb::PieceSize::ELEMENTS_MAX + 1);
         bytes += piece.bytes() + 64 * piece.elements();
         if bytes > BYTES_MAX {
             return Ok(None);
@@ -37,7 +37,7 @@ pub fn read(payload: &[u8]) -> Result<Option<Vec<Piece>>, Error> {
 
 fn apply(keyspace: &mut Keyspace, args: &OwnedArgs) {
     let index = keyspace.applied() + 1;
-    keyspace.begin(Moment { index, timestamp_ms: 1_700_000_000_000, seed: index });
+    keyspace.begin(EntryStamp { index, timestamp_ms: 1_700_000_000_000, seed: index });
     keyspace.system_put(CLUSTER_FORMAT, vec![FORMAT].into()).expect("written");
     let spec = command::lookup(args.as_args().at(0)).expect("a command");
     assert_eq!(keyspace.apply(0, spec, args.as_args()).expect("applied"), Reply::Ok, "{args:?}");
@@ -51,13 +51,14 @@ pub fn carry(value: &[Piece]) {
         assert!(dump(&again) == once, "a value changes with each dump");
     }
     let mut keyspace = Keyspace::open(Box::new(MemoryEngine::new())).expect("fresh");
-    let mut rebuild = Rebuild::new(b"k", None);
+    let mut rebuild = CommandBuilder::new(b"k", None);
     for piece in value {
         if let Some(args) = rebuild.command(piece).expect("it is small") {
             apply(&mut keyspace, &args);
         }
     }
-    let mut file = keyspace.rdb_file(Export { target: Target::Valkey, is_functions_only: false });
+    let mut file =
+        keyspace.rdb_file(ExportOptions { target: Target::Valkey, is_functions_only: false });
     let parts: Vec<_> = std::iter::from_fn(|| file.next_part(4096).expect("exported")).collect();
     let file = parts.concat();
     let mut reader = Reader::new(file.as_slice()).expect("our own file");

@@ -19,13 +19,13 @@ mod watch_rights;
 pub(crate) use denied::full_name;
 pub use denied::{Denied, IN_SCRIPT, MissingPermission};
 pub use key_names::ReadableKeys;
-pub use login::{LOGIN_WAIT_MAX, Logins, Way, catch_up_for_login};
-pub use proof::{Caller, Ended, Proof};
+pub use login::{AcceptedLogin, Authenticator, LOGIN_WAIT_MAX, catch_up_for_login};
+pub use proof::{Caller, Credentials, LogoutReason};
 pub use roles::{Permission, ROLES_FORMAT, ROOT, Role, Roles, gives_a_role};
-pub use selector::Wrong;
+pub use selector::RuleError;
 pub use user::{Rules, User, digest, merge, sought};
-pub use users::{AclVersion, Known, Roster, UserChanges, Users};
-pub use watch_rights::WatchRights;
+pub use users::{AclVersion, SharedUsers, StoredUser, UserChanges, Users};
+pub use watch_rights::WatchPermissions;
 
 /// Returns true if `name` contains only bytes that are allowed in a user or role name.
 pub fn is_name(name: &[u8]) -> bool {

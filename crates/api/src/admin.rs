@@ -21,7 +21,7 @@ pub enum AdminRequest {
         /// The member's name or `host:port`.
         member: String,
         /// Whether to allow the change even if no majority of voters would be reachable afterwards.
-        caution: Caution,
+        quorum_check: QuorumCheck,
     },
     /// Promote a learner to voter as soon as it has caught up.
     Promote {
@@ -33,7 +33,7 @@ pub enum AdminRequest {
         /// The member's name or `host:port`.
         member: String,
         /// Whether to allow the change even if no majority of voters would be reachable afterwards.
-        caution: Caution,
+        quorum_check: QuorumCheck,
     },
     /// Transfer leadership to `to`, or else to the most up-to-date voter. Completes when the new
     /// leader is known. Fails with `NotApplied` if a third member is elected instead of `to`.
@@ -122,7 +122,7 @@ pub enum Place {
 
 /// Whether a membership change may leave the cluster without a reachable majority.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Caution {
+pub enum QuorumCheck {
     /// Refuse a change that would leave no reachable majority, and report the reason.
     #[default]
     KeepMajority,

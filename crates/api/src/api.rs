@@ -11,12 +11,12 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use crate::acl::{AclVersion, Roster};
+use crate::acl::{AclVersion, SharedUsers};
 use crate::audit::Sender;
-use crate::backup::{self, Backing};
+use crate::backup::{self, BackupFuture};
 use crate::channels::Channels;
 use crate::delivery::Recipient;
-use crate::tracking::{Invalidations, Tracker, TrackingFigures};
+use crate::tracking::{Invalidations, Tracker, TrackingStats};
 use crate::versioned::watch::WatchStream;
 use crate::{AdminReply, AdminRequest, Call, Consistency, Error, Reply, Status, Transaction};
 
@@ -24,11 +24,11 @@ use crate::{AdminReply, AdminRequest, Call, Consistency, Error, Reply, Status, T
 pub type Answer = Result<Reply, Error>;
 
 /// The future returned by [`Api::administer`].
-pub type Administering = Pin<Box<dyn Future<Output = Result<AdminReply, Error>>>>;
+pub type AdminFuture = Pin<Box<dyn Future<Output = Result<AdminReply, Error>>>>;
 
 /// A future that resolves when this member has applied all previously acknowledged changes to ACL
 /// users.
-pub type CatchingUp = Pin<Box<dyn Future<Output = Result<(), Error>>>>;
+pub type AclSyncFuture = Pin<Box<dyn Future<Output = Result<(), Error>>>>;
 
 /// The interface of a member for the protocol front-ends that run on its thread. Front-ends hold it
 /// as `Rc<dyn Api>`.
@@ -47,32 +47,32 @@ pub trait Api {
     fn is_loading(&self) -> bool;
     /// Executes an administrative request, such as a membership change. The future resolves when
     /// the request has completed or failed.
-    fn administer(&self, request: AdminRequest) -> Administering;
+    fn administer(&self, request: AdminRequest) -> AdminFuture;
     /// Starts a backup of the state with the given `consistency`. The member keeps serving
     /// meanwhile.
-    fn back_up(&self, consistency: Consistency) -> Backing;
+    fn back_up(&self, consistency: Consistency) -> BackupFuture;
     /// Starts a linearizable backup for the backup scheduler. Unlike a backup requested by a
     /// client, this backup is not counted as sent after its last chunk, because it still has to be
     /// verified.
-    fn back_up_on_schedule(&self) -> Backing;
+    fn back_up_on_schedule(&self) -> BackupFuture;
     /// Like [`Api::back_up`], but produces an RDB file. An empty chunk marks the end of a complete
     /// file.
-    fn export(&self, export: backup::Export, consistency: Consistency) -> Backing;
+    fn export(&self, export: backup::ExportOptions, consistency: Consistency) -> BackupFuture;
     /// Drops a large value in the background, so that requests don't wait while it is freed.
     fn free(&self, garbage: Box<dyn Send>);
     /// Returns the live view of the ACL users that this member has applied.
-    fn roster(&self) -> Rc<Roster>;
+    fn roster(&self) -> Rc<SharedUsers>;
     /// Resolves when [`Api::roster`] reflects every change to ACL users that was acknowledged
     /// before this call. Requires a leader.
-    fn catch_up(&self) -> CatchingUp;
+    fn catch_up(&self) -> AclSyncFuture;
     /// Returns the longest-running Lua function on this member, if any function is running.
-    fn running_function(&self) -> Option<crate::functions::Running>;
+    fn running_function(&self) -> Option<crate::functions::RunningFunction>;
     /// Returns true if the command calls a script or function that has the `no-writes` flag.
     fn is_read_only_script(&self, spec: &crate::Spec, args: crate::Args<'_>) -> bool;
     /// Returns the interface to cluster-wide pub/sub.
     fn channels(&self) -> Rc<dyn Channels>;
     /// Returns statistics about the keys tracked for client-side caching.
-    fn tracking(&self) -> TrackingFigures;
+    fn tracking(&self) -> TrackingStats;
     /// Sets the maximum number of keys tracked for client-side caching. With 0, only their memory
     /// usage is limited.
     fn limit_tracking(&self, keys_max: usize);
@@ -166,9 +166,9 @@ pub trait Session {
 /// Waits for the next reply of `session`. Dropping the future [withdraws](Session::withdraw) the
 /// session's commands that have not started.
 pub async fn reply_or_withdraw(session: &mut dyn Session) -> Answer {
-    struct Guard<'a>(&'a mut dyn Session);
+    struct SessionGuard<'a>(&'a mut dyn Session);
 
-    impl Drop for Guard<'_> {
+    impl Drop for SessionGuard<'_> {
         fn drop(&mut self) {
             // During a panic, the node's state may still be borrowed.
             if !std::thread::panicking() && self.0.outstanding() > 0 {
@@ -177,6 +177,6 @@ pub async fn reply_or_withdraw(session: &mut dyn Session) -> Answer {
         }
     }
 
-    let guard = Guard(session);
+    let guard = SessionGuard(session);
     std::future::poll_fn(|cx| guard.0.poll_answer(cx)).await
 }

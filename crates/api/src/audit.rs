@@ -22,7 +22,7 @@ const DETAIL_BYTES_MAX: usize = 16 * 1024;
 
 /// The category of an audit record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Subject {
+pub enum Category {
     /// The node has started.
     Start,
     /// A login has failed.
@@ -43,7 +43,7 @@ pub enum Subject {
     Write,
 }
 
-impl Subject {
+impl Category {
     /// Returns the category's name in the audit log.
     pub fn as_str(self) -> &'static str {
         match self {
@@ -124,7 +124,7 @@ pub struct Sender {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Record {
     /// The category of the record.
-    pub subject: Subject,
+    pub subject: Category,
     /// The client that made the request, or `None` for an event that the node itself reports.
     pub actor: Option<Actor>,
     /// The command or request, such as `acl|setuser`.
@@ -141,7 +141,7 @@ pub struct Record {
 
 impl Record {
     /// A record without an actor or targets.
-    pub fn new(subject: Subject, action: impl Into<String>) -> Self {
+    pub fn new(subject: Category, action: impl Into<String>) -> Self {
         let (action, targets) = (action.into(), Vec::new());
         Self { subject, actor: None, action, db: None, targets, more_targets: 0, detail: None }
     }
@@ -165,10 +165,10 @@ impl Record {
             let ranges = Footprint::of(spec.id, args).ranges;
             let keys = ranges.iter().filter(|it| it.writes).map(|it| &*it.range.key);
             let action = String::from_utf8_lossy(args.at(0)).to_ascii_lowercase();
-            return Self::new(Subject::Write, action).on(keys);
+            return Self::new(Category::Write, action).on(keys);
         }
         let keys = spec.key_positions(args).map(|at| args.at(at));
-        Self { db: Some(db), ..Self::new(Subject::Write, action) }.on(keys)
+        Self { db: Some(db), ..Self::new(Category::Write, action) }.on(keys)
     }
 
     /// Creates the record for a denied command, including the denied key or channel.
@@ -179,7 +179,7 @@ impl Record {
             Denied::Channel(at) => ("channel", Some(at)),
             Denied::AllKeys(_) | Denied::AllData => ("all keys", None),
         };
-        let record = Self::new(Subject::Denial, full_name(spec, args));
+        let record = Self::new(Category::Denial, full_name(spec, args));
         record.on(at.map(|at| args.at(at))).with(lacks)
     }
 
@@ -192,18 +192,18 @@ impl Record {
             rule => rule.to_vec(),
         });
         let rules = hidden.collect::<Vec<_>>().join(&b' ');
-        Self::new(Subject::Users, "acl|setuser").on([user]).with(rules)
+        Self::new(Category::Users, "acl|setuser").on([user]).with(rules)
     }
 
     /// Creates the record for a valid client certificate whose `names` did not authenticate any
     /// user.
     pub fn of_certificate(names: &[String], why: &str) -> Self {
-        Self::new(Subject::Login, "certificate").on(names).with(why)
+        Self::new(Category::Login, "certificate").on(names).with(why)
     }
 
     /// Creates the record for a login that a lagging node accepted and later found to be invalid.
     pub fn of_revoked_login() -> Self {
-        Self::new(Subject::Login, "revoked")
+        Self::new(Category::Login, "revoked")
     }
 
     /// Sets the client that made the request.

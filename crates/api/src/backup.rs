@@ -9,7 +9,7 @@ use bytes::Bytes;
 use tokio::sync::mpsc;
 
 pub use self::history::{
-    Age, BackupStatus, Failure, HISTORY_BYTES_MAX, History, Maker, Restorable, Schedule,
+    Age, BackupOwner, BackupStatus, Failure, HISTORY_BYTES_MAX, History, RecoveryStart, Schedule,
     ShardHistory, Success,
 };
 use crate::Error;
@@ -29,7 +29,7 @@ pub struct Backup {
 /// [`Consistency::Linearizable`](crate::Consistency::Linearizable), the backup contains every write
 /// acknowledged before the call. With [`Consistency::Stale`](crate::Consistency::Stale), the backup
 /// contains this node's local state and requires no majority.
-pub type Backing = Pin<Box<dyn Future<Output = Result<Backup, Error>>>>;
+pub type BackupFuture = Pin<Box<dyn Future<Output = Result<Backup, Error>>>>;
 
 /// The server that will load the exported RDB file.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -63,14 +63,14 @@ impl Target {
 
 /// The options of an RDB export.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Export {
+pub struct ExportOptions {
     /// The server that will load the exported RDB file.
     pub target: Target,
     /// Whether to export only function libraries, without keys.
     pub is_functions_only: bool,
 }
 
-impl Export {
+impl ExportOptions {
     /// The name of the auxiliary RDB field that counts the versioned keys omitted from the export,
     /// if there are any.
     pub const LEFT_OUT: &str = "quorate-versioned-keys-left-out";

@@ -33,7 +33,7 @@ use bytes::Bytes;
 use tokio::sync::Notify;
 
 use self::account::Balance;
-pub use self::account::{Account, Awaited, Charge, Consumer};
+pub use self::account::{Account, Charge, Consumer, FreedBy};
 use self::state::State;
 use crate::Error;
 #[cfg(doc)]

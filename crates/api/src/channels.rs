@@ -163,7 +163,7 @@ impl TopicCounts {
 /// A query about the subscribers in the cluster. The result is the reply of the corresponding Redis
 /// command.
 #[derive(Clone, Debug)]
-pub enum Inquiry {
+pub enum PubSubQuery {
     /// Counts the subscribers that would receive a message on this topic, as PUBLISH does.
     Receivers(Topic),
     /// Lists the channels that have subscribers (PUBSUB CHANNELS and SHARDCHANNELS).
@@ -184,7 +184,7 @@ pub enum Inquiry {
     Patterns,
 }
 
-impl Inquiry {
+impl PubSubQuery {
     /// Parses a PUBSUB command; `None` for any other subcommand, or a wrong number of arguments.
     #[must_use]
     pub fn of(args: Args<'_>) -> Option<Self> {
@@ -202,17 +202,17 @@ impl Inquiry {
 }
 
 /// A future that resolves to the reply of a pub/sub operation.
-pub type Telling = Pin<Box<dyn Future<Output = Answer>>>;
+pub type ReplyFuture = Pin<Box<dyn Future<Output = Answer>>>;
 
 /// The immediate or deferred reply of a [`Channels`] operation.
-pub enum Told {
+pub enum PubSubReply {
     /// The operation was cheap, and its reply is ready.
     Now(Answer),
     /// The operation needs further event loop iterations. The caller should yield to other tasks.
-    Later(Telling),
+    Later(ReplyFuture),
 }
 
-impl fmt::Debug for Told {
+impl fmt::Debug for PubSubReply {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Now(answer) => f.debug_tuple("Now").field(answer).finish(),
@@ -236,8 +236,8 @@ pub trait Channels {
     /// Like [`Channels::publish`], but does a bounded amount of work before returning. Messages are
     /// delivered in call order, even if the reply is never awaited. [`Error::Overloaded`] means
     /// that the message was not sent.
-    fn send(&self, message: Message) -> Told {
-        Told::Now(Ok(number(self.publish(message))))
+    fn send(&self, message: Message) -> PubSubReply {
+        PubSubReply::Now(Ok(number(self.publish(message))))
     }
     /// Publishes a Sentinel event to this node's subscribers only, because every node generates
     /// these events itself. The default implementation is for test doubles, which have no other
@@ -247,26 +247,26 @@ pub trait Channels {
     }
     /// Executes a query about subscribers. Unlike [`Channels::topics`], this does a bounded amount
     /// of work before returning.
-    fn inquire(&self, inquiry: Inquiry) -> Told {
+    fn inquire(&self, pubsub_query: PubSubQuery) -> PubSubReply {
         let count = |kind, name: &[u8]| {
             self.subscribers(&Topic { kind, name: Bytes::copy_from_slice(name) })
         };
-        Told::Now(Ok(match inquiry {
-            Inquiry::Receivers(Topic { kind, name }) => {
+        PubSubReply::Now(Ok(match pubsub_query {
+            PubSubQuery::Receivers(Topic { kind, name }) => {
                 let patterns = self.topics(TopicKind::Pattern, None).into_iter();
                 let hears = |it: &Bytes| kind == TopicKind::Channel && glob::matches(it, &name);
                 let others = patterns.filter(hears).map(|it| count(TopicKind::Pattern, &it));
                 number(count(kind, &name) + others.sum::<usize>())
             }
-            Inquiry::Topics { kind, pattern } => {
+            PubSubQuery::Topics { kind, pattern } => {
                 let names = self.topics(kind, pattern.as_deref());
                 Reply::Array(names.into_iter().map(Reply::Bulk).collect())
             }
-            Inquiry::Subscribers { kind, command } => {
+            PubSubQuery::Subscribers { kind, command } => {
                 let row = |name| [Reply::bulk(name), number(count(kind, name))];
                 Reply::Array(command.as_args().iter_from(2).flat_map(row).collect())
             }
-            Inquiry::Patterns => number(self.topics(TopicKind::Pattern, None).len()),
+            PubSubQuery::Patterns => number(self.topics(TopicKind::Pattern, None).len()),
         }))
     }
     /// Returns true if so many subscriptions have changed that the caller should yield to the event

@@ -107,14 +107,14 @@ impl Category {
 
 /// The name and help text of a metric.
 type Metric = (&'static str, &'static str);
-type Read = fn(&Status) -> u64;
+type Getter = fn(&Status) -> u64;
 type FieldMut = fn(&mut Status) -> &mut u64;
 
 /// The definition of one counter.
 #[derive(Clone, Copy, Debug)]
 pub struct Counter {
     category: Category,
-    read: Read,
+    read: Getter,
     /// The field that accumulates the node's total. `None` for a per-group counter.
     sum: Option<FieldMut>,
     pub(crate) metric: Option<Metric>,
@@ -126,12 +126,12 @@ pub struct Counter {
 
 impl Counter {
     /// A counter that is meaningless as a sum. Its metric has one sample per Raft group.
-    const fn per_group(category: Category, read: Read) -> Self {
+    const fn per_group(category: Category, read: Getter) -> Self {
         Self { category, read, sum: None, metric: None, shard_metric: None, info: None }
     }
 
     /// A counter that a node reports as the sum over its Raft groups.
-    const fn summed(category: Category, read: Read, sum: FieldMut) -> Self {
+    const fn summed(category: Category, read: Getter, sum: FieldMut) -> Self {
         Self { sum: Some(sum), ..Self::per_group(category, read) }
     }
 

@@ -3,9 +3,9 @@
 //!
 //! A replica owns a blocking command until the replica has produced the command's reply. The
 //! front-end has two duties: it supplies a [`Recipient`], which the replica consults before each
-//! pop, and it calls [`Undelivered::reclaim`] instead of dropping the session of a client that has
-//! left. Only the current holder of a reply can return the reply's elements, so no element is both
-//! delivered and returned.
+//! pop, and it calls [`UndeliveredPops::reclaim`] instead of dropping the session of a client that
+//! has left. Only the current holder of a reply can return the reply's elements, so no element is
+//! both delivered and returned.
 
 mod popped;
 
@@ -43,34 +43,34 @@ pub trait Recipient: Debug + Send + Sync {
     /// Checks whether the client can still receive a reply.
     ///
     /// Must: observe the client at a time after this call began.
-    fn check(&self) -> Presence;
+    fn check(&self) -> ClientPresence;
     /// Disconnects the client, which has waited too long for the outcome of its command.
     fn disconnect(&self);
 }
 
 /// The result of [`Recipient::check`].
 #[derive(Debug)]
-pub enum Presence {
+pub enum ClientPresence {
     /// Whether the client is connected.
     Known(bool),
     /// The client is connected to another node, which has been asked. A closed channel means that
     /// the client is unreachable.
-    Asked(RemoteAnswer),
+    Asked(PresenceReply),
 }
 
 /// Receives another node's reply about whether a client is connected.
-pub type RemoteAnswer = oneshot::Receiver<bool>;
+pub type PresenceReply = oneshot::Receiver<bool>;
 
 /// The pops of a client that has left without receiving their replies.
 #[derive(Debug, Default)]
-pub struct Undelivered {
+pub struct UndeliveredPops {
     /// The elements whose replies were not completely written, in the order of their pops.
     pub popped: Vec<Popped>,
     /// The session's last command, if that is a blocking pop whose reply is still outstanding.
     pub outstanding: Option<Pop>,
 }
 
-impl Undelivered {
+impl UndeliveredPops {
     /// Cancels the pop that is outstanding in `session`, waits for its outcome, and keeps any
     /// popped elements. Afterwards, another session can [reclaim](Self::reclaim) the elements.
     pub async fn await_outcome(&mut self, session: &mut dyn Session) {
@@ -84,7 +84,7 @@ impl Undelivered {
     }
 
     /// Counts the popped elements in `pool` until the result is dropped. A return can take minutes,
-    /// so hold the result during [`Undelivered::reclaim`].
+    /// so hold the result during [`UndeliveredPops::reclaim`].
     #[must_use]
     pub fn charge(&self, pool: &Pool) -> Charge {
         let bytes = self.popped.iter().map(Popped::bytes).sum();

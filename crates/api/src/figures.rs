@@ -54,7 +54,7 @@ pub type Labels = Vec<(&'static str, String)>;
 
 /// One metric.
 #[derive(Clone, Debug)]
-pub struct Figure {
+pub struct Metric {
     /// The metric's name without the `quorate_` prefix.
     pub name: &'static str,
     /// The metric's help text.
@@ -72,8 +72,8 @@ pub struct Figure {
 /// [`Figures::begin`].
 #[derive(Clone, Debug, Default)]
 pub struct Figures {
-    own: Vec<Figure>,
-    aliases: Vec<Figure>,
+    own: Vec<Metric>,
+    aliases: Vec<Metric>,
 }
 
 impl Figures {
@@ -84,12 +84,12 @@ impl Figures {
     }
 
     /// Returns the metrics that duplicate other metrics under the names of another product.
-    pub fn aliases(&self) -> &[Figure] {
+    pub fn aliases(&self) -> &[Metric] {
         &self.aliases
     }
 
     /// Returns all metrics except aliases, in insertion order.
-    pub fn all(&self) -> &[Figure] {
+    pub fn all(&self) -> &[Metric] {
         &self.own
     }
 
@@ -130,7 +130,7 @@ impl Figures {
 
     /// Starts a new metric, to which subsequent samples are added.
     pub fn begin(&mut self, name: &'static str, kind: Kind, help: &'static str) {
-        self.own.push(Figure { name, help, kind, samples: Vec::new(), of_shards: Vec::new() });
+        self.own.push(Metric { name, help, kind, samples: Vec::new(), of_shards: Vec::new() });
     }
 
     /// Adds a numeric sample to the most recently started metric.

@@ -14,9 +14,9 @@ pub const OVERHEAD_BYTES: usize = 256;
 /// The error for deleting a library that does not exist.
 pub const NOT_FOUND: &str = "Library not found";
 
-/// A keyword that is sent to the leader instead of a [`Policy`] in a sharded cluster. It behaves
-/// like [`Policy::Append`], but also succeeds if all of the libraries already exist with identical
-/// code.
+/// A keyword that is sent to the leader instead of a [`RestorePolicy`] in a sharded cluster. It
+/// behaves like [`RestorePolicy::Append`], but also succeeds if all of the libraries already exist
+/// with identical code.
 pub const REPEAT: &[u8] = b"REPEAT";
 
 /// A function library whose top-level code has been executed to register its functions.
@@ -60,7 +60,7 @@ impl Library {
 
 /// Specifies how existing libraries are treated when libraries are added.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Policy {
+pub enum RestorePolicy {
     /// Keeps existing libraries, and fails if a name is already in use.
     Append,
     /// Replaces existing libraries that have the same names.
@@ -69,7 +69,7 @@ pub enum Policy {
     Flush,
 }
 
-impl Policy {
+impl RestorePolicy {
     /// Returns the policy's keyword in FUNCTION RESTORE and in the log.
     pub fn word(self) -> &'static [u8] {
         match self {
@@ -88,7 +88,7 @@ impl Policy {
 
 /// A function that is running on a worker thread, as reported by FUNCTION STATS.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Running {
+pub struct RunningFunction {
     /// The function's name.
     pub name: Bytes,
     /// The command that called the function, truncated if it is long.

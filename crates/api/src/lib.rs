@@ -59,7 +59,7 @@ pub mod tracking;
 pub mod traffic;
 pub mod versioned;
 
-pub use admin::{AdminReply, AdminRequest, Caution, Place};
+pub use admin::{AdminReply, AdminRequest, Place, QuorumCheck};
 pub use api::{Answer, Api, Session};
 pub use args::{Args, OwnedArgs, Span};
 pub use backup::Backup;

@@ -59,9 +59,9 @@ struct History {
 
 /// The write load of a node by user. A clone refers to the same ledger.
 #[derive(Clone, Debug, Default)]
-pub struct Ledger(Arc<Mutex<BTreeMap<Bytes, History>>>);
+pub struct LoadByUser(Arc<Mutex<BTreeMap<Bytes, History>>>);
 
-impl Ledger {
+impl LoadByUser {
     fn lock(&self) -> MutexGuard<'_, BTreeMap<Bytes, History>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -104,7 +104,7 @@ mod tests {
 
     #[test]
     fn the_ledger_forgets_old_load_and_the_least_recently_active_users() {
-        let ledger = Ledger::default();
+        let ledger = LoadByUser::default();
         let load = Load { cost: 7, waited: Duration::from_millis(1), evictions: 2 };
         for second in 0..300 {
             ledger.record(&Bytes::from(second.to_string()), load, Duration::from_secs(second));

@@ -11,7 +11,7 @@ use crate::shards::{ShardId, ShardMap, Split};
 
 /// The role that a node should have in a shard.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Wanted {
+pub enum DesiredRole {
     /// The node should be a voter.
     #[default]
     Voter,
@@ -59,7 +59,7 @@ impl fmt::Display for Move {
 
 /// The resource usage that a node has reported.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct MachineLoad {
+pub struct ReportedLoad {
     /// The node's name.
     pub name: String,
     /// The number of shards for which the node has a replica or a leftover directory.
@@ -109,7 +109,7 @@ pub struct LayoutStatus {
     /// Why a required replica move is blocked.
     pub obstacle: Option<String>,
     /// The resource usage of each node that has sent a report.
-    pub loads: Vec<MachineLoad>,
+    pub loads: Vec<ReportedLoad>,
     /// The memory quotas of namespaces.
     pub quotas: Quotas,
 }

@@ -24,7 +24,7 @@ pub use self::decision::{ClientRequest, Decision, Recipients, decide};
 pub use self::derived_keys::{DERIVED_KEYS_FORMAT, check_derived_key};
 pub use self::errors::{is_cross_slot, search_in_several_shards, several_slots};
 pub use self::full::FullScope;
-pub use self::refused::{CrossSlot, may_refuse, refuses, refuses_together};
+pub use self::refused::{CrossSlotReport, may_refuse, refuses, refuses_together};
 pub use self::resubmission::{Request, Resubmission};
 use crate::command::{self, Keys, Routing};
 use crate::namespace::SLOTS_ONLY;
@@ -80,7 +80,7 @@ pub trait ScopedSession: Session {
 
 /// The data that a command accesses, which determines how it is routed to shards.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Need<S = Scope> {
+pub enum DataAccess<S = Scope> {
     /// The call accesses no data. The command may accept keys, but this call specifies none.
     Nothing,
     /// The command accesses a single scope.
@@ -99,7 +99,7 @@ pub fn changes_shared(id: Id) -> bool {
 }
 
 /// Returns true if the command accesses keys in the Redis databases. Intended only for commands
-/// that [`Need::of`] rejects.
+/// that [`DataAccess::of`] rejects.
 pub fn reaches_keys(spec: &Spec) -> bool {
     spec.keys != Keys::NONE || matches!(spec.routing, Routing::TwoDatabases | Routing::NewIndex)
 }
@@ -146,7 +146,7 @@ impl Scope {
     }
 }
 
-impl Need {
+impl DataAccess {
     /// Determines the data that a command accesses when executed in the database `db`, in the
     /// layout [`SLOTS_ONLY`].
     ///
@@ -158,14 +158,14 @@ impl Need {
     }
 }
 
-impl<S> Need<S> {
+impl<S> DataAccess<S> {
     #[inline]
-    fn map<T>(self, convert: impl FnOnce(S) -> T) -> Need<T> {
+    fn map<T>(self, convert: impl FnOnce(S) -> T) -> DataAccess<T> {
         match self {
-            Self::Nothing => Need::Nothing,
-            Self::One(scope) => Need::One(convert(scope)),
-            Self::SeveralSlots => Need::SeveralSlots,
-            Self::AllShards => Need::AllShards,
+            Self::Nothing => DataAccess::Nothing,
+            Self::One(scope) => DataAccess::One(convert(scope)),
+            Self::SeveralSlots => DataAccess::SeveralSlots,
+            Self::AllShards => DataAccess::AllShards,
         }
     }
 }

@@ -13,7 +13,7 @@ pub use self::map::ShardMap;
 pub use self::ownership::{KeySet, Ownership, Split};
 use crate::Status;
 use crate::namespace::NamespaceId;
-use crate::placement::Wanted;
+use crate::placement::DesiredRole;
 use crate::prefix::Prefix;
 use crate::slot::SLOTS;
 
@@ -195,7 +195,7 @@ pub struct ShardStatus {
     /// members, indexes, key counts and sizes.
     pub known: Arc<Status>,
     /// The role that this node should have in the shard.
-    pub wanted: Wanted,
+    pub wanted: DesiredRole,
     /// True if a move is adding or removing this node's replica of the shard.
     pub is_moving: bool,
     /// The local replica's write and read counts since the last layout change. Unlike lifetime

@@ -312,7 +312,7 @@ pub struct Status {
     pub script_calls: Vec<ScriptCalls>,
     /// In an unsharded cluster, the cross-slot requests that would fail after sharding. The count
     /// covers this node, and the names cover all members.
-    pub cross_slot: crate::scope::CrossSlot,
+    pub cross_slot: crate::scope::CrossSlotReport,
     /// Milliseconds since the node started.
     pub uptime_ms: u64,
     /// Elections this node has won since start.

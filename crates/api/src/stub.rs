@@ -4,12 +4,12 @@
 use std::future::ready;
 use std::rc::Rc;
 
-use crate::acl::{AclVersion, Roster};
-use crate::api::{Administering, CatchingUp};
-use crate::backup::{Backing, Export};
+use crate::acl::{AclVersion, SharedUsers};
+use crate::api::{AclSyncFuture, AdminFuture};
+use crate::backup::{BackupFuture, ExportOptions};
 use crate::channels::{Channels, NoChannels};
-use crate::functions::Running;
-use crate::tracking::TrackingFigures;
+use crate::functions::RunningFunction;
+use crate::tracking::TrackingStats;
 use crate::versioned::watch::WatchStream;
 use crate::{
     AdminRequest, Api, Args, Consistency, Error, Figures, Session, Spec, Status, Topology,
@@ -20,9 +20,9 @@ use crate::{
 pub struct Stub {
     pub open: Box<dyn Fn() -> Box<dyn Session>>,
     pub status: Box<dyn Fn() -> Status>,
-    pub administer: Box<dyn Fn(AdminRequest) -> Administering>,
+    pub administer: Box<dyn Fn(AdminRequest) -> AdminFuture>,
     pub channels: Box<dyn Fn() -> Rc<dyn Channels>>,
-    pub roster: Rc<Roster>,
+    pub roster: Rc<SharedUsers>,
 }
 
 impl Default for Stub {
@@ -57,28 +57,28 @@ impl Api for Stub {
     fn is_loading(&self) -> bool {
         self.status().loading
     }
-    fn administer(&self, request: AdminRequest) -> Administering {
+    fn administer(&self, request: AdminRequest) -> AdminFuture {
         (self.administer)(request)
     }
-    fn back_up(&self, _: Consistency) -> Backing {
+    fn back_up(&self, _: Consistency) -> BackupFuture {
         Box::pin(ready(Err(Error::not_applied("this member makes no backups"))))
     }
-    fn back_up_on_schedule(&self) -> Backing {
+    fn back_up_on_schedule(&self) -> BackupFuture {
         self.back_up(Consistency::Linearizable)
     }
-    fn export(&self, _: Export, consistency: Consistency) -> Backing {
+    fn export(&self, _: ExportOptions, consistency: Consistency) -> BackupFuture {
         self.back_up(consistency)
     }
     fn free(&self, garbage: Box<dyn Send>) {
         drop(garbage);
     }
-    fn roster(&self) -> Rc<Roster> {
+    fn roster(&self) -> Rc<SharedUsers> {
         Rc::clone(&self.roster)
     }
-    fn catch_up(&self) -> CatchingUp {
+    fn catch_up(&self) -> AclSyncFuture {
         Box::pin(ready(Ok(())))
     }
-    fn running_function(&self) -> Option<Running> {
+    fn running_function(&self) -> Option<RunningFunction> {
         None
     }
     fn is_read_only_script(&self, _: &Spec, _: Args<'_>) -> bool {
@@ -87,8 +87,8 @@ impl Api for Stub {
     fn channels(&self) -> Rc<dyn Channels> {
         (self.channels)()
     }
-    fn tracking(&self) -> TrackingFigures {
-        TrackingFigures::default()
+    fn tracking(&self) -> TrackingStats {
+        TrackingStats::default()
     }
     fn limit_tracking(&self, _: usize) {}
     fn revision(&self) -> i64 {

@@ -214,7 +214,7 @@ pub trait Tracker {
 
 /// Statistics about a node's tracking table for client-side caching.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct TrackingFigures {
+pub struct TrackingStats {
     /// The number of distinct tracked keys.
     pub keys: usize,
     /// The number of tracked (key, connection) pairs.

@@ -58,7 +58,7 @@ impl ScriptRun {
 
 /// An access to data.
 #[derive(Clone, Copy, Debug)]
-pub enum Observed<'a> {
+pub enum ObservedAccess<'a> {
     /// A client's command outside a transaction.
     Command(Origin<'a>, Call<'a>),
     /// A client's transaction.
@@ -70,7 +70,7 @@ pub enum Observed<'a> {
 /// Examines requests.
 pub trait Observer: Any + Send {
     /// Must: never block, and use bounded memory.
-    fn observe(&mut self, request: Observed<'_>);
+    fn observe(&mut self, request: ObservedAccess<'_>);
 }
 
 type Observers = BTreeMap<u64, Box<dyn Observer>>;
@@ -102,7 +102,7 @@ impl Tap {
 
     /// Passes `request` to all observers.
     #[cold]
-    pub fn report(&self, request: Observed<'_>) {
+    pub fn report(&self, request: ObservedAccess<'_>) {
         for observer in self.observers().values_mut() {
             observer.observe(request);
         }
@@ -143,7 +143,7 @@ mod tests {
     struct Counter(u32);
 
     impl Observer for Counter {
-        fn observe(&mut self, _: Observed<'_>) {
+        fn observe(&mut self, _: ObservedAccess<'_>) {
             self.0 += 1;
         }
     }
@@ -164,7 +164,7 @@ mod tests {
         let tap = Tap::default();
         let attached = Vec::from_iter((0..9).filter(|id| tap.attach(*id, Counter(0))));
         assert_eq!(attached.len(), OBSERVERS_MAX);
-        tap.report(Observed::Transaction(Origin::default(), &Transaction::default()));
+        tap.report(ObservedAccess::Transaction(Origin::default(), &Transaction::default()));
         for id in attached {
             assert!(tap.is_active());
             assert_eq!(tap.detach::<Counter>(id).unwrap().0, 1);

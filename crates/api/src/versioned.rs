@@ -23,7 +23,7 @@ mod tests;
 mod txn_limits;
 pub mod watch;
 
-pub use client::{Client, Failure, Notices, RetryTimeout, first};
+pub use client::{Client, Failure, NoticeSource, RetryTimeout, first};
 pub use footprint::{Footprint, UsedRange};
 pub use key_range::KeyRange;
 pub use ranges::Ranges;

@@ -36,7 +36,7 @@ mod upload;
 mod verify;
 mod watermark;
 
-pub use quorate_api::backup::archive::{Gap, Point, Run};
+pub use quorate_api::backup::archive::{EntryRange, Gap, RecoveryPoint};
 
 pub use self::clock::log_ahead_ms;
 pub use self::entries::{ArchiveItem, Entries};

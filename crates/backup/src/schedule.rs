@@ -26,7 +26,7 @@ use std::sync::mpsc::{self, RecvTimeoutError};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
-use quorate_api::backup::archive::{ArchiveStatus, Errand};
+use quorate_api::backup::archive::{ArchiveStatus, UploadRequest};
 use quorate_api::backup::{BackupStatus, Failure, History, Schedule, ShardHistory, Success};
 use quorate_api::status::Role;
 use quorate_api::{CommandId, Handle, Status, command};
@@ -93,7 +93,7 @@ impl Schedules {
     /// Creates a scheduler without a plan. It keeps `on_data_volume` true while the destination is
     /// on the same volume as `data_dir`. `errands` receives the node's archive requests.
     pub fn new(
-        (node, errands): (Handle, tokio::sync::mpsc::Receiver<Errand>),
+        (node, errands): (Handle, tokio::sync::mpsc::Receiver<UploadRequest>),
         data_dir: PathBuf,
         on_data_volume: Arc<AtomicBool>,
     ) -> Self {

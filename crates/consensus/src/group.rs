@@ -38,7 +38,7 @@ use crate::configuration::MembershipConfig;
 use crate::lease::LeaderLease;
 use crate::log::{HardState, Log, LogWriteId};
 use crate::observer::GroupObserver;
-use crate::planted::{self, Planted};
+use crate::planted::{self, PlantedBug};
 use crate::tail::{CachedRaftStorage, SharedLog, SnapshotMetadata};
 use crate::{GroupId, Index, NodeId, Term, message};
 
@@ -63,7 +63,7 @@ pub struct Pace {
 
 /// Returns the size limit of one append, so that all appends in flight to a follower fit within
 /// this member's `share` of the node's limits.
-fn append_bytes(share: crate::ReplicaResourceShare) -> u64 {
+fn append_bytes(share: crate::ResourceShare) -> u64 {
     share.of_u64(APPENDS_IN_FLIGHT as u64 * APPEND_BYTES) / APPENDS_IN_FLIGHT as u64
 }
 
@@ -91,7 +91,7 @@ impl Pace {
 
 /// The parameters and the recovered state with which a group starts.
 #[derive(Clone, Debug)]
-pub struct GroupStartParams {
+pub struct GroupInit {
     /// The ID of the group.
     pub group: GroupId,
     /// This node's ID in the group.
@@ -176,7 +176,7 @@ impl From<raft::Error> for GroupError {
 
 /// Outgoing Raft messages that must not be sent until the log write with the ID `ticket` is
 /// durable.
-struct MessagesAwaitingFsync {
+struct UnsyncedMessages {
     ticket: LogWriteId,
     number: u64,
     term: Term,
@@ -191,7 +191,7 @@ pub struct Group {
     node: NodeId,
     pace: Pace,
     log: SharedLog,
-    waiting: VecDeque<MessagesAwaitingFsync>,
+    waiting: VecDeque<UnsyncedMessages>,
     /// The last index of a snapshot that the caller has installed, until raft-rs is notified that
     /// the snapshot is applied.
     installed: Option<Index>,
@@ -221,7 +221,7 @@ pub struct Group {
     starting: bool,
     /// The ticks without a leader during start-up, which the election timer has not counted yet.
     unled_ticks: usize,
-    early_order: Option<Box<handover::DeferredLeaderTransfer>>,
+    early_order: Option<Box<handover::DeferredTransfer>>,
     /// True while the caller has a backlog of committed entries to apply. The group then accepts no
     /// new entries.
     crowded: bool,
@@ -263,7 +263,7 @@ impl Group {
     ///
     /// # Errors
     /// The log can't be read, or contradicts the snapshot.
-    pub fn start(start: &GroupStartParams, log: SharedLog) -> Result<Self, GroupError> {
+    pub fn start(start: &GroupInit, log: SharedLog) -> Result<Self, GroupError> {
         let hard_state = to_raft(start.hard_state, start.applied);
         let mut tail = CachedRaftStorage::new(
             start.group,
@@ -292,7 +292,7 @@ impl Group {
         let commit_at_start = tail.commit();
         let raw = RawNode::new(&config, tail, &logger).map_err(GroupError::from)?;
         let doubt = start.doubt;
-        let doubt = doubt.filter(|_| !planted::is(Planted::DoubtIgnored));
+        let doubt = doubt.filter(|_| !planted::is(PlantedBug::DoubtIgnored));
         let mut group = Self {
             raw,
             group: start.group,
@@ -447,7 +447,7 @@ impl Group {
             }
         }
         planted::note_time(now);
-        if planted::is(Planted::ApplyBeforeCommit)
+        if planted::is(PlantedBug::ApplyBeforeCommit)
             && message.get_msg_type() == MessageType::MsgHeartbeat
         {
             message.commit = self.raw.raft.raft_log.last_index();
@@ -511,7 +511,7 @@ impl Group {
 
     /// Limits the append size, the uncommitted entries and the entry cache to a new `share` of the
     /// node's limits.
-    pub fn keep_to(&mut self, share: crate::ReplicaResourceShare) {
+    pub fn keep_to(&mut self, share: crate::ResourceShare) {
         self.uncommitted_max = share.of(UNCOMMITTED_BYTES);
         self.raw.raft.max_msg_size = append_bytes(share);
         self.raw.mut_store().keep_to(share);

@@ -22,11 +22,11 @@ pub mod untrusted;
 
 pub use configuration::{ConfigurationChange, MemberChange, MembershipConfig};
 pub use group::{
-    CommittedEntry, EntryBody, EntryFetchRequest, FatalLogError, Group, GroupError, GroupOutput,
-    GroupRole, GroupStartParams, NoCampaignReason, OutgoingMessage, Pace, PossiblyLostEntry,
+    CommittedEntry, EntryBody, EntryFetchRequest, FatalLogError, Group, GroupError, GroupInit,
+    GroupOutput, GroupRole, NoCampaignReason, OutgoingMessage, Pace, PossiblyLostEntry,
     ProposeError, ReplicationProgress, TERMS_APART,
 };
 pub use id::{GroupId, Index, NodeId, Term};
 pub use lease::RATE_BOUND_PERCENT;
-pub use share::ReplicaResourceShare;
+pub use share::ResourceShare;
 pub use tail::{SharedLog, SnapshotMetadata};

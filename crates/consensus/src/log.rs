@@ -67,7 +67,7 @@ pub use state::PossibleEntryLoss;
 pub use torn_write::TruncationReason;
 
 use crate::id::{GroupId, Index, Term};
-use index::{GroupEntryIndex, LiveEntryCountUpdater};
+use index::{GroupEntryIndex, LiveCounts};
 use queue::WriteQueue;
 
 /// Identifies a submitted batch. The IDs (also called tickets) increase in the order of submission.
@@ -206,8 +206,7 @@ impl Log {
         batch.check(&known)?;
         let ticket = self.queue.next_ticket();
         let group = self.groups.entry(batch.group).or_default();
-        let sink =
-            &mut LiveEntryCountUpdater { segments: &mut self.queue.segments, batch: ticket.0 };
+        let sink = &mut LiveCounts { segments: &mut self.queue.segments, batch: ticket.0 };
         group.submitted(&batch, sink);
         self.queue.push(ticket, batch, bytes);
         while self.queue.step(&mut self.groups) {}
@@ -299,12 +298,12 @@ impl Log {
     }
 
     /// Returns this Raft member's share of the process-wide resource limits.
-    pub fn share(&self) -> crate::ReplicaResourceShare {
+    pub fn share(&self) -> crate::ResourceShare {
         self.queue.share()
     }
 
     /// Sets this member's share of the process-wide limits, which scales the size of new segments.
-    pub fn keep_to(&mut self, share: crate::ReplicaResourceShare) {
+    pub fn keep_to(&mut self, share: crate::ResourceShare) {
         self.queue.keep_to(share);
     }
 

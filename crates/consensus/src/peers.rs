@@ -126,7 +126,7 @@ pub struct Peers {
     admission: Rc<dyn PeerAdmissionPolicy>,
     inbox: Inbox,
     beat_every: Duration,
-    links: RefCell<BTreeMap<(NodeId, LinkKind), Rc<link::ReconnectingPeerLink>>>,
+    links: RefCell<BTreeMap<(NodeId, LinkKind), Rc<link::PeerLink>>>,
 }
 
 impl std::fmt::Debug for Peers {
@@ -151,7 +151,7 @@ impl Peers {
 
     /// Limits the send queues of existing links to `share` of the node's limits. New links take
     /// their share from the inbox.
-    pub fn keep_to(&self, share: crate::ReplicaResourceShare) {
+    pub fn keep_to(&self, share: crate::ResourceShare) {
         self.links.borrow().values().for_each(|link| link.keep_to(share));
     }
 
@@ -176,7 +176,7 @@ impl Peers {
                         addr: addr.clone(),
                         link_kind,
                     };
-                    let link = link::ReconnectingPeerLink::new(to, self.inbox.share());
+                    let link = link::PeerLink::new(to, self.inbox.share());
                     let parts = link::LinkContext {
                         env: self.env.clone(),
                         secret: self.secret.clone(),

@@ -12,11 +12,11 @@ macro_rules! bugs {
     ($($(#[doc = $doc:literal])+ $name:ident,)+) => {
         /// A deliberate bug that a simulator test can enable, to check that the bug is detected.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-        pub enum Planted {
+        pub enum PlantedBug {
             $($(#[doc = $doc])+ $name,)+
         }
 
-        impl Planted {
+        impl PlantedBug {
             /// All deliberate bugs.
             pub const ALL: &[Self] = &[$(Self::$name,)+];
         }
@@ -248,25 +248,25 @@ bugs! {
 }
 
 thread_local! {
-    static PLANTED: Cell<Option<Planted>> = const { Cell::new(None) };
+    static PLANTED: Cell<Option<PlantedBug>> = const { Cell::new(None) };
     static NOW: Cell<Mono> = const { Cell::new(Mono(std::time::Duration::ZERO)) };
 }
 
 /// Switches on a bug for everything that runs on this thread, or switches all bugs off.
 #[cfg(feature = "planted-bugs")]
-pub fn plant(bug: Option<Planted>) {
+pub fn plant(bug: Option<PlantedBug>) {
     PLANTED.set(bug);
 }
 
 /// True when `bug` is switched on.
 #[inline(always)]
-pub fn is(bug: Planted) -> bool {
+pub fn is(bug: PlantedBug) -> bool {
     cfg!(feature = "planted-bugs") && PLANTED.get() == Some(bug)
 }
 
 /// Records when the latest Raft message arrived, for the bug `LeaseFromReceiveTimes`.
 pub(crate) fn note_time(now: Mono) {
-    if is(Planted::LeaseFromReceiveTimes) {
+    if is(PlantedBug::LeaseFromReceiveTimes) {
         NOW.set(now);
     }
 }

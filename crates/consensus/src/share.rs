@@ -10,17 +10,17 @@ const BYTES_MIN: usize = 1024 * 1024;
 /// Shares apply to limits that delay or retry work, and that always admit one item of any size.
 /// Limits that reject client requests are counted across all members instead.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct ReplicaResourceShare {
+pub struct ResourceShare {
     members: u16,
 }
 
-impl Default for ReplicaResourceShare {
+impl Default for ResourceShare {
     fn default() -> Self {
         Self::WHOLE
     }
 }
 
-impl ReplicaResourceShare {
+impl ResourceShare {
     /// The share of the only member on a node without shards.
     pub const WHOLE: Self = Self { members: 1 };
 
@@ -43,7 +43,7 @@ impl ReplicaResourceShare {
         (bytes / usize::from(self.members)).max(bytes.min(BYTES_MIN))
     }
 
-    /// Returns one member's share of the node-wide limit `bytes`, like [`ReplicaResourceShare::of`]
+    /// Returns one member's share of the node-wide limit `bytes`, like [`ResourceShare::of`]
     /// for a `u64`.
     #[inline]
     pub fn of_u64(self, bytes: u64) -> u64 {
@@ -57,13 +57,9 @@ mod tests {
 
     #[test]
     fn parts_add_up_to_the_limit_unless_that_leaves_less_than_a_mebibyte() {
-        assert_eq!(ReplicaResourceShare::WHOLE.of(7), 7);
-        assert_eq!(ReplicaResourceShare::with_shards(3).of(32 << 20), 8 << 20);
-        assert_eq!(ReplicaResourceShare::with_shards(64).of(32 << 20), 1 << 20);
-        assert_eq!(
-            ReplicaResourceShare::with_shards(64).of_u64(4096),
-            4096,
-            "no part exceeds the whole"
-        );
+        assert_eq!(ResourceShare::WHOLE.of(7), 7);
+        assert_eq!(ResourceShare::with_shards(3).of(32 << 20), 8 << 20);
+        assert_eq!(ResourceShare::with_shards(64).of(32 << 20), 1 << 20);
+        assert_eq!(ResourceShare::with_shards(64).of_u64(4096), 4096, "no part exceeds the whole");
     }
 }

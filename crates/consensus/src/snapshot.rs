@@ -14,4 +14,4 @@ pub use file::{
     StreamingSnapshotReader,
 };
 pub use receive::{CompletedTransfer, Receiver, SnapshotPieceSink};
-pub use send::{PIECE_BYTES, SnapshotPieceReader, SnapshotTransferPiece, decode_done, encode_done};
+pub use send::{PIECE_BYTES, SnapshotPieceReader, TransferPiece, decode_done, encode_done};

@@ -82,7 +82,7 @@ pub(crate) struct CachedRaftStorage {
 }
 
 impl CachedRaftStorage {
-    pub(crate) fn keep_to(&mut self, share: crate::ReplicaResourceShare) {
+    pub(crate) fn keep_to(&mut self, share: crate::ResourceShare) {
         self.bytes_max = share.of(TAIL_BYTES);
     }
 

@@ -10,7 +10,7 @@ use crate::codec::WireReader;
 use crate::configuration::{ConfigurationChange, MembershipConfig};
 use crate::message;
 use crate::peers;
-use crate::snapshot::{SnapshotTransferPiece, decode_done, encode_done};
+use crate::snapshot::{TransferPiece, decode_done, encode_done};
 
 /// Checks that a value decoded from `bytes` survives an encode and decode round trip. Returns 1 if
 /// `decode` accepts `bytes`, and 0 otherwise.
@@ -41,7 +41,7 @@ pub fn decode_everything(bytes: &[u8]) -> usize {
     });
     taken += come_back(&shared, ConfigurationChange::decode, |change| change.encode().to_vec());
     taken += come_back(&shared, MembershipConfig::decode, MembershipConfig::encode);
-    taken += come_back(&shared, SnapshotTransferPiece::decode, |piece| {
+    taken += come_back(&shared, TransferPiece::decode, |piece| {
         let mut out = Vec::new();
         piece.encode(&mut out);
         out

@@ -17,7 +17,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use quorate_api::audit::{Audit, AuditStats, Outcome, Record, Sink};
-use quorate_env::{Clock, Complaint, Env, Lane};
+use quorate_env::{Clock, Env, Lane, LogLimiter};
 use tokio::sync::{Notify, oneshot};
 
 use file::RotatingFile;
@@ -73,7 +73,7 @@ struct AuditLogWriter {
     queue: Mutex<Queue>,
     has_lines: Notify,
     file: Mutex<RotatingFile>,
-    failing: Complaint,
+    failing: LogLimiter,
 }
 
 impl std::fmt::Debug for AuditLogWriter {

@@ -10,7 +10,7 @@ use quorate_api::Backup;
 use quorate_env::Env;
 use quorate_env::real::thread;
 use quorate_node::Config;
-use quorate_offline::backup::{self as offline, Unpacker};
+use quorate_offline::backup::{self as offline, BlockReader};
 
 use crate::blocking;
 use crate::error::{BackupError, Error, OpenError};
@@ -132,7 +132,7 @@ pub(crate) async fn restore(
 fn read_unsharded_header(reader: &mut dyn Read) -> Result<Vec<u8>, String> {
     let mut recorder = Recorder { reader, bytes: Vec::new() };
     let shards =
-        Unpacker::new(&mut recorder).map_err(|error| error.to_string())?.contents().count();
+        BlockReader::new(&mut recorder).map_err(|error| error.to_string())?.contents().count();
     if shards > 0 {
         return Err(
             "the backup is from a sharded cluster, which does not support embedded nodes; \

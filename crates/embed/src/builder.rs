@@ -13,7 +13,7 @@ use std::time::Duration;
 use quorate_api::Consistency;
 use quorate_env::local::{Host, MemoryDisk, Network};
 use quorate_env::mux::Protocol;
-use quorate_env::net::Connecting;
+use quorate_env::net::ConnectFuture;
 use quorate_env::real::memory;
 use quorate_env::{Disk, Env, Listener, Net};
 use quorate_node::{JoinMode, Pace, Secret};
@@ -148,7 +148,7 @@ impl Net for InProcessPeersRealClientsNet {
     }
 
     /// Uses the in-process network, because a node opens connections only to other members.
-    fn connect(&self, addr: &str) -> Connecting {
+    fn connect(&self, addr: &str) -> ConnectFuture {
         self.local.connect(addr)
     }
 

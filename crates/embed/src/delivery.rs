@@ -4,7 +4,7 @@
 
 use std::sync::Arc;
 
-use quorate_api::delivery::{Pop, Presence, Recipient, Undelivered};
+use quorate_api::delivery::{ClientPresence, Pop, Recipient, UndeliveredPops};
 use quorate_api::{Reply, Session};
 use quorate_env::Env;
 use tokio::sync::{Notify, watch};
@@ -47,7 +47,7 @@ impl BlockingReplyAckTracker {
     /// `session` turns out to have popped.
     pub(crate) async fn settle(&self, env: &Env, session: &mut dyn Session, reply: Option<Reply>) {
         let Some(pop) = self.pop.clone() else { return };
-        let mut undelivered = Undelivered::default();
+        let mut undelivered = UndeliveredPops::default();
         match reply {
             Some(_) if self.has_received.clone().wait_for(|it| *it).await.is_ok() => return,
             Some(reply) => undelivered.popped.extend(pop.popped(&reply)),
@@ -58,8 +58,8 @@ impl BlockingReplyAckTracker {
 }
 
 impl Recipient for BlockingReplyAckTracker {
-    fn check(&self) -> Presence {
-        Presence::Known(self.has_received.has_changed().is_ok())
+    fn check(&self) -> ClientPresence {
+        ClientPresence::Known(self.has_received.has_changed().is_ok())
     }
 
     fn disconnect(&self) {

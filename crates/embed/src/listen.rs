@@ -10,9 +10,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_api::Api as _;
-use quorate_api::audit::{Actor, Audit, Outcome, Record, Subject};
+use quorate_api::audit::{Actor, Audit, Category, Outcome, Record};
 use quorate_env::io_threads::IoThreads;
-use quorate_env::mux::{Detected, Protocol, detect};
+use quorate_env::mux::{DetectedStream, Protocol, detect};
 use quorate_env::tasks::Task;
 use quorate_env::{Env, Listener, Stream, timeout};
 use quorate_http::{Pipe, Refusal};
@@ -139,8 +139,8 @@ async fn serve(env: Env, listen: Listen, stream: Box<dyn Stream>, fronts: Protoc
     pacer.pace(pin!(serve_client(env, client, fronts))).await;
 }
 
-async fn serve_client(env: Env, client: Detected, fronts: ProtocolServers) {
-    let Detected { protocol, is_http2, stream } = client;
+async fn serve_client(env: Env, client: DetectedStream, fronts: ProtocolServers) {
+    let DetectedStream { protocol, is_http2, stream } = client;
     if fronts.member.node().is_none() || fronts.member.is_held() {
         timeout(&env, START_TIME, fronts.member.admits_clients()).await;
     }
@@ -215,14 +215,18 @@ pub(crate) fn note_denials(fronts: &ProtocolServers) -> Task {
 }
 
 /// Completes a connection's TLS handshake, if any, and detects the connection's protocol.
-async fn open(listen: &Listen, mut stream: Box<dyn Stream>, audit: &Audit) -> Option<Detected> {
+async fn open(
+    listen: &Listen,
+    mut stream: Box<dyn Stream>,
+    audit: &Audit,
+) -> Option<DetectedStream> {
     // Complete the handshake here, because the protocol servers query the client's certificate
     // before their first read.
     if let Err(error) = poll_fn(|cx| stream.poll_handshake(cx)).await {
         if error.kind() == io::ErrorKind::InvalidData {
             audit.note(Outcome::Failed, || {
                 let actor = Actor { protocol: "tls", addr: stream.peer_addr(), user: None };
-                Record::new(Subject::Login, "handshake").with(error.to_string()).by(actor)
+                Record::new(Category::Login, "handshake").with(error.to_string()).by(actor)
             });
         }
         return None;
@@ -230,7 +234,7 @@ async fn open(listen: &Listen, mut stream: Box<dyn Stream>, audit: &Audit) -> Op
     match listen.protocols.as_slice() {
         // The Redis and peer servers time out idle unauthenticated connections themselves.
         [only @ (Protocol::Resp | Protocol::Peer)] => {
-            Some(Detected { protocol: *only, is_http2: false, stream })
+            Some(DetectedStream { protocol: *only, is_http2: false, stream })
         }
         _ => first_bytes(listen, stream).await,
     }
@@ -271,7 +275,7 @@ async fn turn_away(env: Env, listen: Listen, stream: Box<dyn Stream>, fronts: Pr
         );
     }
     let speaking = timeout(&env, CROWDED_TIME, first_bytes(&listen, stream));
-    let Some(Detected { protocol, is_http2, stream }) =
+    let Some(DetectedStream { protocol, is_http2, stream }) =
         capacity.silent.keep(speaking).await.flatten().flatten()
     else {
         return;
@@ -303,7 +307,7 @@ async fn turn_away(env: Env, listen: Listen, stream: Box<dyn Stream>, fronts: Pr
 
 /// Detects a connection's protocol from its first bytes. Returns `None` if the connection was
 /// closed, or if the listener does not accept the protocol.
-async fn first_bytes(listen: &Listen, stream: Box<dyn Stream>) -> Option<Detected> {
+async fn first_bytes(listen: &Listen, stream: Box<dyn Stream>) -> Option<DetectedStream> {
     let only = if let [only] = listen.protocols.as_slice() { Some(*only) } else { None };
     let detected = detect(stream, only).await.ok()?;
     let protocol = detected.protocol;

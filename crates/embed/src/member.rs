@@ -11,14 +11,14 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use quorate_api::acl::{AclVersion, Roster};
-use quorate_api::api::{Administering, CatchingUp};
+use quorate_api::acl::{AclVersion, SharedUsers};
+use quorate_api::api::{AclSyncFuture, AdminFuture};
 use quorate_api::audit::Sender;
-use quorate_api::backup::{Backing, Export};
+use quorate_api::backup::{BackupFuture, ExportOptions};
 use quorate_api::channels::NoChannels;
 use quorate_api::delivery::Recipient;
 use quorate_api::status::Role;
-use quorate_api::tracking::{Invalidations, TRACKED_KEYS_DEFAULT, Tracker, TrackingFigures};
+use quorate_api::tracking::{Invalidations, TRACKED_KEYS_DEFAULT, Tracker, TrackingStats};
 use quorate_api::versioned::first;
 use quorate_api::versioned::watch::WatchStream;
 use quorate_api::{
@@ -261,7 +261,7 @@ impl Api for NodeApiProxy {
         self.api().is_none_or(Api::is_loading) || self.is_held()
     }
 
-    fn administer(&self, request: AdminRequest) -> Administering {
+    fn administer(&self, request: AdminRequest) -> AdminFuture {
         match (self.api(), self.0.clients.get().filter(|_| self.0.routed.get().is_none())) {
             (_, Some(clients)) => clients.administer(request),
             (Some(api), None) => api.administer(request),
@@ -269,11 +269,11 @@ impl Api for NodeApiProxy {
         }
     }
 
-    fn roster(&self) -> Rc<Roster> {
+    fn roster(&self) -> Rc<SharedUsers> {
         self.api().map_or_else(Rc::default, Api::roster)
     }
 
-    fn catch_up(&self) -> CatchingUp {
+    fn catch_up(&self) -> AclSyncFuture {
         match self.api() {
             Some(api) => api.catch_up(),
             None => Box::pin(std::future::ready(Err(Error::loading()))),
@@ -284,7 +284,7 @@ impl Api for NodeApiProxy {
         self.api().map_or_else(|| quorate_api::Topology::of(&self.0.early), Api::topology)
     }
 
-    fn running_function(&self) -> Option<quorate_api::functions::Running> {
+    fn running_function(&self) -> Option<quorate_api::functions::RunningFunction> {
         self.api()?.running_function()
     }
 
@@ -296,7 +296,7 @@ impl Api for NodeApiProxy {
         self.api().map_or_else(|| Rc::new(NoChannels) as _, Api::channels)
     }
 
-    fn tracking(&self) -> TrackingFigures {
+    fn tracking(&self) -> TrackingStats {
         self.api().map(Api::tracking).unwrap_or_default()
     }
 
@@ -328,21 +328,21 @@ impl Api for NodeApiProxy {
         figures
     }
 
-    fn export(&self, export: Export, consistency: Consistency) -> Backing {
+    fn export(&self, export: ExportOptions, consistency: Consistency) -> BackupFuture {
         match self.api() {
             Some(api) => api.export(export, consistency),
             None => Box::pin(std::future::ready(Err(Error::loading()))),
         }
     }
 
-    fn back_up_on_schedule(&self) -> Backing {
+    fn back_up_on_schedule(&self) -> BackupFuture {
         match self.api() {
             Some(api) => api.back_up_on_schedule(),
             None => Box::pin(std::future::ready(Err(Error::loading()))),
         }
     }
 
-    fn back_up(&self, consistency: Consistency) -> Backing {
+    fn back_up(&self, consistency: Consistency) -> BackupFuture {
         match self.api() {
             Some(api) => api.back_up(consistency),
             None => Box::pin(std::future::ready(Err(Error::loading()))),

@@ -3,7 +3,7 @@
 
 use quorate_api::limits::VOTERS_MAX;
 use quorate_api::status::{MemberStatus, Wish};
-use quorate_api::{AdminReply, AdminRequest, Caution, MemberPolicy, Place, Reply, Status};
+use quorate_api::{AdminReply, AdminRequest, MemberPolicy, Place, QuorumCheck, Reply, Status};
 
 use crate::builder::LOCAL_PORT;
 use crate::error::Error;
@@ -159,8 +159,10 @@ impl Store {
     /// for other failures.
     pub async fn demote_member(&self, name: &str) -> Result<(), Error> {
         let member = name.to_owned();
-        let request =
-            AdminRequest::Demote { member: member.clone(), caution: Caution::KeepMajority };
+        let request = AdminRequest::Demote {
+            member: member.clone(),
+            quorum_check: QuorumCheck::KeepMajority,
+        };
         let learns = move |status: &Status| find(status, &member).is_none_or(|it| !it.voter);
         self.change(request, Box::new(learns)).await
     }
@@ -183,7 +185,7 @@ impl Store {
     /// for other failures.
     pub async fn remove_member(&self, name: impl Into<String>) -> Result<(), Error> {
         let member = name.into();
-        let request = AdminRequest::Leave { member, caution: Caution::KeepMajority };
+        let request = AdminRequest::Leave { member, quorum_check: QuorumCheck::KeepMajority };
         self.change(request, Box::new(|_| true)).await
     }
 

@@ -15,7 +15,7 @@ use std::task::Poll;
 use std::time::Duration;
 
 use quorate_api::limits::{CONNECTIONS_MAX, MEMBERS_MAX};
-use quorate_env::{Complaint, Env, Mono, Net};
+use quorate_env::{Env, LogLimiter, Mono, Net};
 use tokio::sync::oneshot;
 
 /// The minimum and maximum number of file descriptors reserved for the node's own use. Within these
@@ -185,8 +185,8 @@ pub(crate) struct ConnectionLimits {
     /// response.
     pub(crate) told: OverLimitConnections,
     /// Rate limiters for the log warnings about failed accepts and about refused connections.
-    pub(crate) not_accepted: Complaint,
-    pub(crate) refused: Complaint,
+    pub(crate) not_accepted: LogLimiter,
+    pub(crate) refused: LogLimiter,
 }
 
 impl ConnectionLimits {
@@ -204,8 +204,8 @@ impl ConnectionLimits {
             unopened: PendingHandshakes::default(),
             silent: OverLimitConnections::default(),
             told: OverLimitConnections::default(),
-            not_accepted: Complaint::default(),
-            refused: Complaint::default(),
+            not_accepted: LogLimiter::default(),
+            refused: LogLimiter::default(),
         })
     }
 

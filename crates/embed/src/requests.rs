@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
 
-use quorate_api::channels::Told;
+use quorate_api::channels::PubSubReply;
 use quorate_api::retry::{Operation, RetryPolicy};
 use quorate_api::{
     AdminReply, AdminRequest, Answer, Api, Backup, Consistency, OwnedCall, Reply, Session, Status,
@@ -130,11 +130,11 @@ pub(crate) async fn serve(
                 // Publish the message here rather than in the spawned task, so that one caller's
                 // messages stay in order.
                 match api.channels().send(message) {
-                    Told::Now(result) => {
+                    PubSubReply::Now(result) => {
                         send_subscriber_count(answer, result);
                         continue;
                     }
-                    Told::Later(publishing) => Box::pin(async move {
+                    PubSubReply::Later(publishing) => Box::pin(async move {
                         let result = quorate_env::timeout(&env, timeout, publishing).await;
                         let timed_out = || Err(quorate_api::Error::unknown("publishing timed out"));
                         send_subscriber_count(answer, result.unwrap_or_else(timed_out));

@@ -13,10 +13,10 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::task::Poll;
 
-use quorate_api::acl::{Roster, Users, digest};
-use quorate_api::audit::{Audit, Outcome, Record, Subject};
+use quorate_api::acl::{SharedUsers, Users, digest};
+use quorate_api::audit::{Audit, Category, Outcome, Record};
 use quorate_api::buffers::Pool;
-use quorate_api::load::{Ledger, Load};
+use quorate_api::load::{Load, LoadByUser};
 use quorate_api::versioned::first;
 use quorate_api::{Api, Handle, handle};
 use quorate_env::io_threads::IoThreads;
@@ -259,7 +259,7 @@ fn complete_config(
     // Create a new buffer pool and new load statistics. Otherwise, nodes whose configurations were
     // cloned from one value would share them.
     node.buffers = Pool::default();
-    node.ledger = Ledger::default();
+    node.ledger = LoadByUser::default();
     node.buffers.set_max_memory(node.max_memory_bytes);
     Ok(for_nodes)
 }
@@ -570,7 +570,7 @@ fn begin_audit(env: &Env, node: &Node, audit: Audit, start: Record) -> Option<Ta
 /// Returns the audit record for the start of the node.
 fn start_record(config: &Config) -> Record {
     let action = if config.unlock { "start-unlocked" } else { "start" };
-    Record::new(Subject::Start, action).with(format!("version {}", config.version))
+    Record::new(Category::Start, action).with(format!("version {}", config.version))
 }
 
 /// Sets the configured password on the node, and publishes the node's ACL users now and after every
@@ -608,7 +608,7 @@ fn show_users(
 }
 
 /// Calls `publish` with the users of `roster`, now and after every change.
-fn follow_users(roster: &Rc<Roster>, publish: impl Fn(Arc<Users>) + 'static) {
+fn follow_users(roster: &Rc<SharedUsers>, publish: impl Fn(Arc<Users>) + 'static) {
     publish(roster.users());
     let weak = Rc::downgrade(roster);
     roster.listen(move || weak.upgrade().into_iter().for_each(|roster| publish(roster.users())));

@@ -120,7 +120,7 @@ impl Bench {
         println!("longest calls with four long views at a time");
         let mut engine = MemoryEngine::new();
         let mut views: Vec<Box<dyn View>> = Vec::new();
-        let mut longest = Longest::default();
+        let mut longest = MaxLatencies::default();
         let mut key = [0; KEY_BYTES];
         let mut applied = 0;
         for n in 0..3 * self.keys {
@@ -189,9 +189,9 @@ fn mix(n: u64) -> u64 {
 
 /// The longest calls of each kind.
 #[derive(Default)]
-struct Longest(Vec<(&'static str, Vec<Duration>)>);
+struct MaxLatencies(Vec<(&'static str, Vec<Duration>)>);
 
-impl Longest {
+impl MaxLatencies {
     fn of<T>(&mut self, what: &'static str, run: impl FnOnce() -> T) -> T {
         let start = cpu();
         let result = run();

@@ -2,18 +2,18 @@
 //! compaction on other threads.
 
 use crate::engine::EngineError;
-use crate::work::{Fetch, Fetched, Prefetch, Work};
+use crate::work::{FetchJob, FetchResult, Prefetch, Work};
 
 /// Defines ranges of keys that are mostly read together. The keys of a range share their first
 /// byte, `space`, and the big-endian number in their next eight bytes. New ranges should get rising
 /// numbers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Grouping {
+pub struct RangeGrouping {
     /// The first byte, which is below 255.
     pub space: u8,
 }
 
-impl Grouping {
+impl RangeGrouping {
     /// The length of the prefix that all keys of a range share.
     pub(crate) const PREFIX_BYTES: usize = 1 + size_of::<u64>();
 
@@ -49,7 +49,7 @@ pub trait Background {
     /// Returns the disk reads that bring all of `needs` into memory. Returns `None` if no read is
     /// needed, or if the engine already holds too much prefetched data. The engine may cache
     /// whatever it determines without a disk read.
-    fn fetch(&mut self, _needs: &[Prefetch]) -> Option<Fetch> {
+    fn fetch(&mut self, _needs: &[Prefetch]) -> Option<FetchJob> {
         None
     }
 
@@ -58,7 +58,7 @@ pub trait Background {
     ///
     /// # Errors
     /// The data is corrupt, or a disk operation failed.
-    fn group_keys(&mut self, _grouping: Grouping) -> Result<(), EngineError> {
+    fn group_keys(&mut self, _grouping: RangeGrouping) -> Result<(), EngineError> {
         Ok(())
     }
 
@@ -68,12 +68,12 @@ pub trait Background {
     }
 
     /// Caches records that another thread has read, unless they may have become stale.
-    fn admit(&mut self, _fetched: Fetched) {}
+    fn admit(&mut self, _fetched: FetchResult) {}
 
     /// Pins records that another thread has prefetched for the next batch. They stay in memory
     /// until [`Background::release`], even if the caches evict them. Returns false, and keeps
     /// nothing, if they may be stale.
-    fn hold(&mut self, fetched: Fetched) -> bool {
+    fn hold(&mut self, fetched: FetchResult) -> bool {
         self.admit(fetched);
         true
     }

@@ -56,25 +56,27 @@ use std::sync::{Arc, mpsc};
 
 use bytes::{Bytes, BytesMut};
 
-use self::base::{Base, TreeStats};
+use self::base::{DiskTree, TreeStats};
 use self::below::DiskScan;
 use self::cache::RecordCache;
 pub use self::factory::{DiskFactory, DiskOptions};
-use self::held::HeldRecords;
-use self::marks::Marks;
+use self::held::PinnedRecords;
+use self::marks::MarkTable;
 use self::ranges::RangeCache;
 use self::read_only::DiskCopy;
-use self::resident::Resident;
-use self::upkeep::{Clock, DiskSpace, DueWork, Report, RunningWork, changes_in};
+use self::resident::MemoryLayers;
+use self::upkeep::{DiskSpace, DueWork, Report, RunningWork, TickState, changes_in};
 use self::view::DiskView;
 use self::wire::Meta;
-use crate::background::{Background, Grouping};
-use crate::engine::{Engine, EngineError, EngineStats, Found, Reader, Replaced, View, Visitor};
-use crate::memory::{MemoryEngine, Reclaim, is_gone};
+use crate::background::{Background, RangeGrouping};
+use crate::engine::{
+    Engine, EngineError, EngineStats, FoundValue, OldRecord, Reader, View, Visitor,
+};
+use crate::memory::{MemoryEngine, ReclaimQueue, is_gone};
 use crate::patch::Patch;
 use crate::read_only::ReadOnlyCopy;
 use crate::way::Direction;
-use crate::work::{Fetch, Fetched, Prefetch, Work};
+use crate::work::{FetchJob, FetchResult, Prefetch, Work};
 
 /// Writers must wait once the unflushed data reaches this multiple of the flush size.
 const WAITING_MAX: u64 = 3;
@@ -101,17 +103,17 @@ fn weight(overlay: &EngineStats) -> u64 {
 /// An engine that keeps its records in sorted tables on disk, with caches and the writes that are
 /// not durable yet in memory.
 pub struct DiskEngine {
-    resident: Resident,
-    base: Arc<Base>,
+    resident: MemoryLayers,
+    base: Arc<DiskTree>,
     /// This engine's share of `whole`, the options that the process divides among `parts` engines.
     options: DiskOptions,
     whole: DiskOptions,
     parts: u16,
     /// Caches that were replaced by a resize, and wait to be freed on another thread.
-    replaced: Vec<(RecordCache, Marks)>,
+    replaced: Vec<(RecordCache, MarkTable)>,
     /// The memory of dropped overlays that is still to be freed. Each queue stays here as long as a
     /// view may add to it.
-    garbage: Vec<Reclaim>,
+    garbage: Vec<ReclaimQueue>,
     applied: u64,
     durable: u64,
     /// The applied index that the flush in progress will make durable.
@@ -120,7 +122,7 @@ pub struct DiskEngine {
     busy: RunningWork,
     wanted: DueWork,
     space: DiskSpace,
-    clock: Clock,
+    clock: TickState,
     /// Increases whenever the on-disk tree or the engine's state changes, which may make previously
     /// fetched records stale.
     epoch: u64,
@@ -148,18 +150,18 @@ impl fmt::Debug for DiskEngine {
 }
 
 impl DiskEngine {
-    fn new(base: Base, meta: Meta, whole: DiskOptions, parts: u16) -> Self {
+    fn new(base: DiskTree, meta: Meta, whole: DiskOptions, parts: u16) -> Self {
         let options = whole.part(parts);
         let note = base.home().note();
         let figures = base.figures();
         Self {
-            resident: Resident {
+            resident: MemoryLayers {
                 cache: RecordCache::new(options.record_cache_bytes()),
                 ranges: RangeCache::new(options.range_cache_bytes()),
-                marks: Marks::new(options.marks_bytes()),
+                marks: MarkTable::new(options.marks_bytes()),
                 recent: MemoryEngine::new(),
                 flushing: None,
-                held: HeldRecords::default(),
+                held: PinnedRecords::default(),
                 base_is_empty: Cell::new(base.is_empty()),
                 gaps: RefCell::default(),
             },
@@ -176,7 +178,7 @@ impl DiskEngine {
             busy: RunningWork::default(),
             wanted: DueWork { compaction: true, ..DueWork::default() },
             space: DiskSpace::default(),
-            clock: Clock::default(),
+            clock: TickState::default(),
             // Each engine starts at a number that no other engine reaches.
             epoch: ENGINES.fetch_add(1, Ordering::Relaxed) << 40,
             flushes: 0,
@@ -206,7 +208,7 @@ impl DiskEngine {
     }
 
     /// Replaces the on-disk tree. The old tree stays alive as long as views use it.
-    fn replace_base(&mut self, base: Base) {
+    fn replace_base(&mut self, base: DiskTree) {
         self.base.home().retire();
         self.base = Arc::new(base);
         // Results of work for the old base no longer matter.
@@ -242,7 +244,7 @@ impl DiskEngine {
             return false;
         }
         let is_absent = |need: &mut Prefetch| self.base.lacks(&need.key);
-        let Resident { marks, cache, .. } = &mut self.resident;
+        let MemoryLayers { marks, cache, .. } = &mut self.resident;
         let mut has_evicted = false;
         for Prefetch { key, only_replaced } in missing.extract_if(.., is_absent) {
             has_evicted |=
@@ -327,11 +329,11 @@ impl DiskEngine {
 }
 
 impl Reader for DiskEngine {
-    fn get(&self, key: &[u8]) -> Result<Option<Found<'_>>, EngineError> {
+    fn get(&self, key: &[u8]) -> Result<Option<FoundValue<'_>>, EngineError> {
         match self.resident.get(key) {
             Err(EngineError::Deferred(_)) => {
                 self.note_wait();
-                Ok(self.base.get(key)?.map(Found::Given))
+                Ok(self.base.get(key)?.map(FoundValue::Given))
             }
             known => known,
         }
@@ -383,11 +385,11 @@ impl Engine for DiskEngine {
         self.resident.marks.mark(key);
     }
 
-    fn replaced(&self, key: &[u8]) -> Result<Replaced<'_>, EngineError> {
+    fn replaced(&self, key: &[u8]) -> Result<OldRecord<'_>, EngineError> {
         match self.resident.replaced(key) {
             Err(EngineError::Deferred(_)) => {
                 self.note_wait();
-                Ok(self.base.get(key)?.map(Found::Given).into())
+                Ok(self.base.get(key)?.map(FoundValue::Given).into())
             }
             known => known,
         }
@@ -428,7 +430,7 @@ impl Engine for DiskEngine {
     /// Restores the overlay's records. The caches, marks and gaps only need to forget the changed
     /// keys.
     fn roll_back(&mut self) {
-        let Resident { recent, cache, ranges, marks, gaps, .. } = &mut self.resident;
+        let MemoryLayers { recent, cache, ranges, marks, gaps, .. } = &mut self.resident;
         recent.roll_back_telling(|key| {
             cache.forget(key);
             ranges.forget(key);
@@ -502,11 +504,11 @@ impl Engine for DiskEngine {
     fn maintain(&mut self, budget: usize) -> bool {
         let more = self.resident.recent.maintain(budget);
         // This is a fallback: nearly always a worker thread frees the garbage first (`leave_work`).
-        let Some(at) = self.garbage.iter().position(Reclaim::is_alone) else { return more };
+        let Some(at) = self.garbage.iter().position(ReclaimQueue::is_alone) else { return more };
         if self.garbage.get(at).is_some_and(|garbage| !garbage.work(budget)) {
             self.garbage.swap_remove(at);
         }
-        more || self.garbage.iter().any(Reclaim::is_alone)
+        more || self.garbage.iter().any(ReclaimQueue::is_alone)
     }
 
     fn stats(&self) -> EngineStats {
@@ -514,7 +516,7 @@ impl Engine for DiskEngine {
             self.figures;
         let recent: Vec<_> = self.resident.layers().map(MemoryEngine::stats).collect();
         let layers: u64 = recent.iter().map(|layer| layer.memory_bytes).sum();
-        let garbage: u64 = self.garbage.iter().map(Reclaim::memory_bytes).sum();
+        let garbage: u64 = self.garbage.iter().map(ReclaimQueue::memory_bytes).sum();
         let views = Arc::strong_count(&self.views) as u64 - 1;
         EngineStats {
             records: disk_records + recent.iter().map(|layer| layer.records).sum::<u64>(),
@@ -534,7 +536,7 @@ impl Engine for DiskEngine {
             },
             views,
             reclaimable: self.resident.recent.stats().reclaimable
-                + self.garbage.iter().map(Reclaim::waiting).sum::<u64>(),
+                + self.garbage.iter().map(ReclaimQueue::waiting).sum::<u64>(),
             disk_bytes,
             long_value_bytes,
             disk_full: self.space.full,
@@ -585,7 +587,7 @@ impl Engine for DiskEngine {
 }
 
 impl Background for DiskEngine {
-    fn fetch(&mut self, needs: &[Prefetch]) -> Option<Fetch> {
+    fn fetch(&mut self, needs: &[Prefetch]) -> Option<FetchJob> {
         let mut missing = self.missing(needs);
         if self.record_absent(&mut missing) {
             // Check again, because the evicted mark or record may belong to a key in `needs`.
@@ -600,8 +602,8 @@ impl Background for DiskEngine {
         missing.sort_unstable();
         missing.dedup();
         let (base, epoch) = (Arc::clone(&self.base), self.epoch);
-        Some(Fetch::new(move || {
-            let mut fetched = Fetched { epoch, ..Fetched::default() };
+        Some(FetchJob::new(move || {
+            let mut fetched = FetchResult { epoch, ..FetchResult::default() };
             let mut bytes = 0;
             for key in missing {
                 if bytes >= bytes_max {
@@ -622,7 +624,7 @@ impl Background for DiskEngine {
         }))
     }
 
-    fn group_keys(&mut self, grouping: Grouping) -> Result<(), EngineError> {
+    fn group_keys(&mut self, grouping: RangeGrouping) -> Result<(), EngineError> {
         let last = self.freeze_all().last(&[grouping.space], &[grouping.space + 1])?;
         self.resident.ranges.begin(Some(grouping), last.as_ref().map(|(key, _)| key.as_slice()));
         Ok(())
@@ -632,7 +634,7 @@ impl Background for DiskEngine {
         self.resident.ranges.of_key(key).is_some()
     }
 
-    fn admit(&mut self, mut fetched: Fetched) {
+    fn admit(&mut self, mut fetched: FetchResult) {
         self.resident.learn_from(&mut fetched);
         // The cache must not take stale records. Writes since the read can be found in the overlay,
         // but only if no flush has ended meanwhile.
@@ -652,7 +654,7 @@ impl Background for DiskEngine {
         }
     }
 
-    fn hold(&mut self, mut fetched: Fetched) -> bool {
+    fn hold(&mut self, mut fetched: FetchResult) -> bool {
         self.resident.learn_from(&mut fetched);
         let valid = fetched.epoch == self.epoch;
         if valid {

@@ -9,7 +9,7 @@ use bytes::{Bytes, BytesMut};
 
 use crate::background::Background;
 use crate::patch::{Patch, Patched};
-use crate::work::Fetched;
+use crate::work::FetchResult;
 
 /// An engine error. None of these is sent to a client, and the replica stops after a failure.
 #[derive(Debug, thiserror::Error)]
@@ -24,13 +24,13 @@ pub enum EngineError {
     /// The work was abandoned on this thread, and the caller repeats it elsewhere or later. This is
     /// not a failure.
     #[error("deferred: {0}")]
-    Deferred(Deferral),
+    Deferred(DeferReason),
 }
 
 /// The reason why work was deferred. An engine itself returns only `NotInMemory`. Higher layers use
 /// the other reasons to abort a command through the same error.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Deferral {
+pub enum DeferReason {
     /// The record is only on disk, and the caller must not block. Read it from a [`View`] on
     /// another thread. See [`Engine::resident`].
     #[error("not in memory")]
@@ -49,14 +49,14 @@ pub enum Deferral {
     Cancelled,
 }
 
-impl From<Deferral> for EngineError {
-    fn from(cause: Deferral) -> Self {
+impl From<DeferReason> for EngineError {
+    fn from(cause: DeferReason) -> Self {
         Self::Deferred(cause)
     }
 }
 
 /// Receives records in order; `Break` ends the visit. A visitor may call [`Reader::get`].
-pub type Visitor<'a> = &'a mut dyn FnMut(&[u8], &Found<'_>) -> ControlFlow<()>;
+pub type Visitor<'a> = &'a mut dyn FnMut(&[u8], &FoundValue<'_>) -> ControlFlow<()>;
 
 /// Called for each step of a count; a step is about as much work as visiting a record. An error
 /// ends the count.
@@ -68,7 +68,7 @@ pub type Step<'a> = &'a mut dyn FnMut() -> Result<(), EngineError>;
 /// Reading a borrowed value touches neither its reference count nor the allocator. Each would cost
 /// a GET another cache miss.
 #[derive(Debug)]
-pub enum Found<'a> {
+pub enum FoundValue<'a> {
     /// A small value borrowed from the engine. Keeping it takes a copy.
     Small(&'a [u8]),
     /// A value borrowed from the engine. It can be kept without a copy, by cloning the `Bytes`.
@@ -76,11 +76,11 @@ pub enum Found<'a> {
     /// An owned value that was read for the caller.
     Given(Bytes),
     /// A long value that a trial execution has changed. Reading it as one slice copies it, so read
-    /// a few bytes with [`Found::len`], [`Found::front`] and [`Found::part`].
+    /// a few bytes with [`FoundValue::len`], [`FoundValue::front`] and [`FoundValue::part`].
     Patched(Arc<Patched>),
 }
 
-impl Found<'_> {
+impl FoundValue<'_> {
     /// Converts the value to owned bytes, which copies a small value.
     #[must_use]
     pub fn into_bytes(self) -> Bytes {
@@ -92,10 +92,10 @@ impl Found<'_> {
 
     /// The value in a form that stays valid when the engine changes. Copies a small one.
     #[must_use]
-    pub fn into_owned(self) -> Found<'static> {
+    pub fn into_owned(self) -> FoundValue<'static> {
         match self {
-            Self::Patched(patched) => Found::Patched(patched),
-            other => Found::Given(other.into_bytes()),
+            Self::Patched(patched) => FoundValue::Patched(patched),
+            other => FoundValue::Given(other.into_bytes()),
         }
     }
 
@@ -133,12 +133,12 @@ impl Found<'_> {
 
     /// Borrows the value without copying it.
     #[must_use]
-    pub fn lend(&self) -> Found<'_> {
+    pub fn lend(&self) -> FoundValue<'_> {
         match self {
-            Self::Small(bytes) => Found::Small(bytes),
-            Self::Lent(bytes) => Found::Lent(bytes),
-            Self::Given(bytes) => Found::Lent(bytes),
-            Self::Patched(patched) => Found::Patched(Arc::clone(patched)),
+            Self::Small(bytes) => FoundValue::Small(bytes),
+            Self::Lent(bytes) => FoundValue::Lent(bytes),
+            Self::Given(bytes) => FoundValue::Lent(bytes),
+            Self::Patched(patched) => FoundValue::Patched(Arc::clone(patched)),
         }
     }
 
@@ -154,7 +154,7 @@ impl Found<'_> {
     }
 }
 
-impl Deref for Found<'_> {
+impl Deref for FoundValue<'_> {
     type Target = [u8];
 
     #[inline]
@@ -170,17 +170,17 @@ impl Deref for Found<'_> {
 
 /// What a write learns about the record that it replaces or removes.
 #[derive(Debug)]
-pub enum Replaced<'a> {
+pub enum OldRecord<'a> {
     /// There is no record.
     Absent,
     /// There is a record, and its last put was marked by [`Engine::mark_plain`].
     Plain,
     /// The existing record's value.
-    Record(Found<'a>),
+    Record(FoundValue<'a>),
 }
 
-impl<'a> From<Option<Found<'a>>> for Replaced<'a> {
-    fn from(found: Option<Found<'a>>) -> Self {
+impl<'a> From<Option<FoundValue<'a>>> for OldRecord<'a> {
+    fn from(found: Option<FoundValue<'a>>) -> Self {
         found.map_or(Self::Absent, Self::Record)
     }
 }
@@ -191,7 +191,7 @@ pub trait Reader {
     ///
     /// # Errors
     /// The data is corrupt, or a disk operation failed. A missing key is not an error.
-    fn get(&self, key: &[u8]) -> Result<Option<Found<'_>>, EngineError>;
+    fn get(&self, key: &[u8]) -> Result<Option<FoundValue<'_>>, EngineError>;
 
     /// Hints that these keys will be read or written next, so that the engine can prefetch for all
     /// of them in parallel. The hint never changes a result, and pays off for about 4 to 32 keys.
@@ -295,8 +295,8 @@ pub trait View: Reader + Send {
     fn remember_ranges(&mut self) {}
     /// Returns the records that [`Reader::get`] had to read from the device so far, for
     /// [`Background::admit`].
-    fn take_fetched(&mut self) -> Fetched {
-        Fetched::default()
+    fn take_fetched(&mut self) -> FetchResult {
+        FetchResult::default()
     }
 }
 
@@ -391,7 +391,7 @@ pub trait Engine: Reader + Send {
     /// # Errors
     /// As [`Engine::put`] and [`Reader::get`].
     fn rename(&mut self, from: &[u8], to: &[u8]) -> Result<(), EngineError> {
-        let Some(value) = self.get(from)?.map(Found::into_bytes) else { return Ok(()) };
+        let Some(value) = self.get(from)?.map(FoundValue::into_bytes) else { return Ok(()) };
         self.delete(from)?;
         self.put(to, value)
     }
@@ -408,8 +408,8 @@ pub trait Engine: Reader + Send {
     ///
     /// # Errors
     /// As [`Reader::get`].
-    fn replaced(&self, key: &[u8]) -> Result<Replaced<'_>, EngineError> {
-        self.get(key).map(Replaced::from)
+    fn replaced(&self, key: &[u8]) -> Result<OldRecord<'_>, EngineError> {
+        self.get(key).map(OldRecord::from)
     }
     /// Removes `key` in the open batch; removing a missing key is not an error.
     ///
@@ -527,7 +527,7 @@ pub trait Engine: Reader + Send {
 }
 
 impl<E: Reader + ?Sized> Reader for Box<E> {
-    fn get(&self, key: &[u8]) -> Result<Option<Found<'_>>, EngineError> {
+    fn get(&self, key: &[u8]) -> Result<Option<FoundValue<'_>>, EngineError> {
         (**self).get(key)
     }
 
@@ -586,7 +586,7 @@ impl<E: Engine + ?Sized> Engine for Box<E> {
         (**self).mark_plain(key);
     }
 
-    fn replaced(&self, key: &[u8]) -> Result<Replaced<'_>, EngineError> {
+    fn replaced(&self, key: &[u8]) -> Result<OldRecord<'_>, EngineError> {
         (**self).replaced(key)
     }
 

@@ -3,20 +3,20 @@
 
 use std::sync::{Arc, Mutex, PoisonError};
 
-use crate::engine::{Deferral, Engine, EngineError, Found, Reader, View, Visitor};
+use crate::engine::{DeferReason, Engine, EngineError, FoundValue, Reader, View, Visitor};
 
 /// Holds the engine once the trial has ended.
 #[derive(Default)]
-pub struct Lender(Arc<Mutex<Option<Box<dyn Engine>>>>);
+pub struct EngineOwner(Arc<Mutex<Option<Box<dyn Engine>>>>);
 
-impl std::fmt::Debug for Lender {
+impl std::fmt::Debug for EngineOwner {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str("Lender")
     }
 }
 
-impl Lender {
-    /// The engine, once its [`Lent`] is dropped.
+impl EngineOwner {
+    /// The engine, once its [`BorrowedEngine`] is dropped.
     #[must_use]
     pub fn take(self) -> Option<Box<dyn Engine>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).take()
@@ -24,41 +24,41 @@ impl Lender {
 }
 
 /// An engine that a trial reads as if it were a view. Dropping it returns the engine to its
-/// `Lender`. Never waits for a device: records that only the device has return
+/// `EngineOwner`. Never waits for a device: records that only the device has return
 /// [`EngineError::Deferred`].
-pub struct Lent {
+pub struct BorrowedEngine {
     /// `None` only while being dropped.
     engine: Option<Box<dyn Engine>>,
-    home: Lender,
+    home: EngineOwner,
 }
 
-impl std::fmt::Debug for Lent {
+impl std::fmt::Debug for BorrowedEngine {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "Lent(at {})", self.applied())
     }
 }
 
-impl Lent {
-    /// Takes `engine`; dropping the result puts it back into [`Lender`].
+impl BorrowedEngine {
+    /// Takes `engine`; dropping the result puts it back into [`EngineOwner`].
     #[must_use]
-    pub fn new(engine: Box<dyn Engine>) -> (Self, Lender) {
-        let home = Lender::default();
-        (Self { engine: Some(engine), home: Lender(Arc::clone(&home.0)) }, home)
+    pub fn new(engine: Box<dyn Engine>) -> (Self, EngineOwner) {
+        let home = EngineOwner::default();
+        (Self { engine: Some(engine), home: EngineOwner(Arc::clone(&home.0)) }, home)
     }
 
     fn resident(&self) -> Result<&dyn Reader, EngineError> {
-        self.engine.as_deref().map(Engine::resident).ok_or(Deferral::NotInMemory.into())
+        self.engine.as_deref().map(Engine::resident).ok_or(DeferReason::NotInMemory.into())
     }
 }
 
-impl Drop for Lent {
+impl Drop for BorrowedEngine {
     fn drop(&mut self) {
         *self.home.0.lock().unwrap_or_else(PoisonError::into_inner) = self.engine.take();
     }
 }
 
-impl Reader for Lent {
-    fn get(&self, key: &[u8]) -> Result<Option<Found<'_>>, EngineError> {
+impl Reader for BorrowedEngine {
+    fn get(&self, key: &[u8]) -> Result<Option<FoundValue<'_>>, EngineError> {
         self.resident()?.get(key)
     }
 
@@ -77,7 +77,7 @@ impl Reader for Lent {
     }
 }
 
-impl View for Lent {
+impl View for BorrowedEngine {
     fn applied(&self) -> u64 {
         self.engine.as_deref().map_or(0, Engine::applied)
     }
@@ -88,15 +88,15 @@ mod tests {
     use bytes::Bytes;
 
     use super::*;
-    use crate::{MemoryEngine, Scratch};
+    use crate::{MemoryEngine, ScratchEngine};
 
     #[test]
     fn an_engine_comes_back_from_a_trial_as_it_was() {
         let mut engine = MemoryEngine::new();
         engine.put(b"a", Bytes::from_static(b"old")).unwrap();
         engine.write(3).unwrap();
-        let (lent, home) = Lent::new(Box::new(engine));
-        let mut trial = Scratch::new(Box::new(lent), &Arc::default());
+        let (lent, home) = BorrowedEngine::new(Box::new(engine));
+        let mut trial = ScratchEngine::new(Box::new(lent), &Arc::default());
         trial.put(b"a", Bytes::from_static(b"new")).unwrap();
         assert_eq!(trial.get(b"a").unwrap().as_deref(), Some(&b"new"[..]));
         drop(trial);

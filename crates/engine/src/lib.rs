@@ -21,12 +21,14 @@ pub mod testing;
 mod way;
 pub mod work;
 
-pub use background::{Background, Grouping};
+pub use background::{Background, RangeGrouping};
 pub use disk::{DiskFactory, DiskOptions};
-pub use engine::{Deferral, Engine, EngineError, EngineStats, Found, Reader, Replaced, View};
+pub use engine::{
+    DeferReason, Engine, EngineError, EngineStats, FoundValue, OldRecord, Reader, View,
+};
 pub use factory::{EngineFactory, EngineKind, MemoryFactory};
-pub use lent::{Lender, Lent};
-pub use memory::{MemoryEngine, Reclaim};
+pub use lent::{BorrowedEngine, EngineOwner};
+pub use memory::{MemoryEngine, ReclaimQueue};
 pub use patch::Patch;
-pub use scratch::{Diversion, Scratch};
-pub use work::{Fetch, Fetched, Prefetch, Work, WorkKind};
+pub use scratch::{RangeRedirect, ScratchEngine};
+pub use work::{FetchJob, FetchResult, Prefetch, Work, WorkKind};

@@ -42,12 +42,12 @@ use std::sync::Arc;
 use bytes::{Bytes, BytesMut};
 
 use self::node::SharedNode;
-pub use self::reclaim::Reclaim;
+pub use self::reclaim::ReclaimQueue;
 pub(crate) use self::tombstone::is_gone;
 use self::tree::Tree;
 use self::undo::UndoLog;
 use self::value::NewValue;
-use crate::engine::{Engine, EngineError, EngineStats, Found, Reader, Step, View, Visitor};
+use crate::engine::{Engine, EngineError, EngineStats, FoundValue, Reader, Step, View, Visitor};
 use crate::patch::Patch;
 use crate::read_only::ReadOnlyCopy;
 
@@ -56,9 +56,9 @@ use crate::read_only::ReadOnlyCopy;
 /// Large values are stored without copying, so a value that is a slice of a bigger buffer keeps the
 /// whole buffer in memory.
 ///
-/// Dropping the engine hands its tree to the [`Reclaim`] queue. If a pause matters, as when a fresh
-/// engine replaces an old one, let the two share a queue, because the last user of a queue frees
-/// everything in it at once.
+/// Dropping the engine hands its tree to the [`ReclaimQueue`] queue. If a pause matters, as when a
+/// fresh engine replaces an old one, let the two share a queue, because the last user of a queue
+/// frees everything in it at once.
 pub struct MemoryEngine {
     tree: Tree,
     applied: u64,
@@ -73,13 +73,13 @@ impl MemoryEngine {
     /// An empty engine with a queue of its own.
     #[must_use]
     pub fn new() -> Self {
-        Self::sharing(&Reclaim::new())
+        Self::sharing(&ReclaimQueue::new())
     }
 
     /// Creates an empty engine that shares the queue `reclaim`. Its [`Engine::maintain`] also frees
     /// the garbage of the queue's other users, and its `memory_bytes` includes that garbage.
     #[must_use]
-    pub fn sharing(reclaim: &Reclaim) -> Self {
+    pub fn sharing(reclaim: &ReclaimQueue) -> Self {
         Self {
             tree: Tree::new(reclaim.clone()),
             applied: 0,
@@ -91,7 +91,7 @@ impl MemoryEngine {
 
     /// Returns the reclaim queue, to share with an engine that will replace this one.
     #[must_use]
-    pub fn reclaim(&self) -> &Reclaim {
+    pub fn reclaim(&self) -> &ReclaimQueue {
         self.tree.reclaim()
     }
 
@@ -146,7 +146,7 @@ impl fmt::Debug for MemoryEngine {
 }
 
 impl Reader for MemoryEngine {
-    fn get(&self, key: &[u8]) -> Result<Option<Found<'_>>, EngineError> {
+    fn get(&self, key: &[u8]) -> Result<Option<FoundValue<'_>>, EngineError> {
         Ok(self.tree.get(key))
     }
 
@@ -210,7 +210,7 @@ impl Engine for MemoryEngine {
     }
 
     fn rename(&mut self, from: &[u8], to: &[u8]) -> Result<(), EngineError> {
-        let Some(value) = self.tree.get(from).map(Found::into_bytes) else { return Ok(()) };
+        let Some(value) = self.tree.get(from).map(FoundValue::into_bytes) else { return Ok(()) };
         self.in_batch = true;
         self.undo.note_rename(&self.tree, from, to);
         self.tree.remove(from);
@@ -320,12 +320,12 @@ struct MemoryView {
     /// `None` only while being dropped.
     root: Option<SharedNode>,
     applied: u64,
-    reclaim: Reclaim,
+    reclaim: ReclaimQueue,
     _counted: Arc<()>,
 }
 
 impl Reader for MemoryView {
-    fn get(&self, key: &[u8]) -> Result<Option<Found<'_>>, EngineError> {
+    fn get(&self, key: &[u8]) -> Result<Option<FoundValue<'_>>, EngineError> {
         let root = self.root.as_ref();
         Ok(root.and_then(|root| tree::get(root, key)))
     }

@@ -3,8 +3,8 @@
 use bytes::Bytes;
 
 use crate::background::Background;
-use crate::engine::{Engine, EngineError, EngineStats, Found, Reader, Step, View, Visitor};
-use crate::work::Fetched;
+use crate::engine::{Engine, EngineError, EngineStats, FoundValue, Reader, Step, View, Visitor};
+use crate::work::FetchResult;
 
 /// The engine-specific part of a read-only copy. The methods correspond to methods of [`Engine`].
 pub(crate) trait CopyState: Reader + Send {
@@ -33,7 +33,7 @@ struct PausedWork {
 
 impl Background for PausedWork {
     /// Keeps nothing. The records are read again when the engine returns.
-    fn hold(&mut self, _: Fetched) -> bool {
+    fn hold(&mut self, _: FetchResult) -> bool {
         false
     }
 
@@ -57,7 +57,7 @@ impl<S: CopyState> ReadOnlyCopy<S> {
 }
 
 impl<S: CopyState> Reader for ReadOnlyCopy<S> {
-    fn get(&self, key: &[u8]) -> Result<Option<Found<'_>>, EngineError> {
+    fn get(&self, key: &[u8]) -> Result<Option<FoundValue<'_>>, EngineError> {
         self.state.get(key)
     }
 

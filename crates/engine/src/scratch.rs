@@ -10,16 +10,16 @@ use bytes::{Bytes, BytesMut};
 
 use crate::cursor::Cursor;
 use crate::engine::{
-    ChangeVisitor, Deferral, Engine, EngineError, EngineStats, Found, Reader, View, Visitor,
+    ChangeVisitor, DeferReason, Engine, EngineError, EngineStats, FoundValue, Reader, View, Visitor,
 };
 use crate::gaps::{GapFinder, Gaps};
 use crate::memory::{MemoryEngine, is_gone};
 use crate::patch::{Patch, Patched};
 use crate::way::Direction;
-use crate::work::Fetched;
+use crate::work::FetchResult;
 
 /// The writes of one trial execution, layered over a view.
-pub struct Scratch {
+pub struct ScratchEngine {
     view: Box<dyn View>,
     /// The trial's writes. A deleted key has a tombstone here.
     written: MemoryEngine,
@@ -27,23 +27,23 @@ pub struct Scratch {
     patched: BTreeMap<Vec<u8>, Arc<Patched>>,
     gaps: RefCell<Gaps>,
     applied: u64,
-    fetched: Arc<Mutex<Fetched>>,
-    diversion: Option<Diversion>,
+    fetched: Arc<Mutex<FetchResult>>,
+    redirect: Option<RangeRedirect>,
 }
 
 /// Redirects the records in a key range to a callback, so that the trial execution need not store
-/// them. Reading or deleting in that range returns [`Deferral::Cancelled`].
-pub struct Diversion {
+/// them. Reading or deleting in that range returns [`DeferReason::Cancelled`].
+pub struct RangeRedirect {
     /// The range of diverted keys.
     pub range: Range<Vec<u8>>,
     /// Receives each key and value that is put in the range.
-    pub take: Taker,
+    pub take: RedirectFn,
 }
 
 /// Gets the key and the value of each record that is diverted.
-pub type Taker = Box<dyn FnMut(&[u8], &[u8]) -> Result<(), EngineError> + Send>;
+pub type RedirectFn = Box<dyn FnMut(&[u8], &[u8]) -> Result<(), EngineError> + Send>;
 
-impl Diversion {
+impl RangeRedirect {
     fn has(&self, key: &[u8]) -> bool {
         self.range.start.as_slice() <= key && key < self.range.end.as_slice()
     }
@@ -53,46 +53,49 @@ impl Diversion {
     }
 }
 
-impl std::fmt::Debug for Diversion {
+impl std::fmt::Debug for RangeRedirect {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "Diversion({:?})", self.range)
     }
 }
 
-impl std::fmt::Debug for Scratch {
+impl std::fmt::Debug for ScratchEngine {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "Scratch(at {})", self.applied)
     }
 }
 
-impl Scratch {
+impl ScratchEngine {
     /// A trial over `view`. When it is dropped, `fetched` holds what was read from the device.
     #[must_use]
-    pub fn new(mut view: Box<dyn View>, fetched: &Arc<Mutex<Fetched>>) -> Self {
+    pub fn new(mut view: Box<dyn View>, fetched: &Arc<Mutex<FetchResult>>) -> Self {
         view.remember_ranges();
         let applied = view.applied();
         let (written, fetched) = (MemoryEngine::new(), Arc::clone(fetched));
         let (patched, gaps) = Default::default();
-        Self { view, written, patched, gaps, applied, fetched, diversion: None }
+        Self { view, written, patched, gaps, applied, fetched, redirect: None }
     }
 
-    /// Redirects later puts in the range of `diversion` to its callback.
-    pub fn divert(&mut self, diversion: Diversion) {
-        self.diversion = Some(diversion);
+    /// Redirects later puts in the range of `redirect` to its callback.
+    pub fn divert(&mut self, redirect: RangeRedirect) {
+        self.redirect = Some(redirect);
     }
 
-    fn refuse_diverted(&self, is_it: impl FnOnce(&Diversion) -> bool) -> Result<(), EngineError> {
-        if self.diversion.as_ref().is_some_and(is_it) {
-            Err(Deferral::Cancelled.into())
+    fn refuse_diverted(
+        &self,
+        is_it: impl FnOnce(&RangeRedirect) -> bool,
+    ) -> Result<(), EngineError> {
+        if self.redirect.as_ref().is_some_and(is_it) {
+            Err(DeferReason::Cancelled.into())
         } else {
             Ok(())
         }
     }
 
     /// Resolves a value from `written` for a reader, taking patches and tombstones into account.
-    fn shown<'a>(&self, key: &[u8], written: Found<'a>) -> Option<Found<'a>> {
+    fn shown<'a>(&self, key: &[u8], written: FoundValue<'a>) -> Option<FoundValue<'a>> {
         match self.patched.get(key) {
-            Some(patched) => Some(Found::Patched(Arc::clone(patched))),
+            Some(patched) => Some(FoundValue::Patched(Arc::clone(patched))),
             None => Some(written).filter(|value| !is_gone(value)),
         }
     }
@@ -130,7 +133,7 @@ impl Scratch {
         if !to.is_empty() && from >= to {
             return Ok(());
         }
-        self.refuse_diverted(|diversion| diversion.overlaps(from, to))?;
+        self.refuse_diverted(|redirect| redirect.overlaps(from, to))?;
         let known = self.gaps.borrow().known();
         let found = known.visit_around(way, (from, to), |from, to, trail| {
             self.visit_both((from, to), trail, visitor)
@@ -154,11 +157,11 @@ impl Scratch {
         let written = std::iter::from_fn(|| {
             cursor.fill().expect("memory can be read");
             let (key, value) = cursor.ahead.pop_front()?;
-            let value = self.shown(&key, Found::Given(value));
+            let value = self.shown(&key, FoundValue::Given(value));
             Some((key, value))
         });
         let mut above = written.peekable();
-        let mut show = |key: &[u8], value: Option<&Found<'_>>| {
+        let mut show = |key: &[u8], value: Option<&FoundValue<'_>>| {
             let Some(value) = value else {
                 trail.pass(1);
                 return ControlFlow::Continue(());
@@ -166,7 +169,7 @@ impl Scratch {
             trail.meet(key);
             visitor(key, value)
         };
-        let mut show_up_to = |key: &[u8], below: &Found<'_>| {
+        let mut show_up_to = |key: &[u8], below: &FoundValue<'_>| {
             while let Some((next, value)) =
                 above.next_if(|(next, _)| way.compare(next, key).is_lt())
             {
@@ -189,16 +192,16 @@ impl Scratch {
     }
 }
 
-impl Drop for Scratch {
+impl Drop for ScratchEngine {
     fn drop(&mut self) {
         let mut fetched = self.fetched.lock().unwrap_or_else(PoisonError::into_inner);
         *fetched = self.view.take_fetched();
     }
 }
 
-impl Reader for Scratch {
-    fn get(&self, key: &[u8]) -> Result<Option<Found<'_>>, EngineError> {
-        self.refuse_diverted(|diversion| diversion.has(key))?;
+impl Reader for ScratchEngine {
+    fn get(&self, key: &[u8]) -> Result<Option<FoundValue<'_>>, EngineError> {
+        self.refuse_diverted(|redirect| redirect.has(key))?;
         match self.written.get(key)? {
             Some(written) => Ok(self.shown(key, written)),
             None => self.view.get(key),
@@ -218,17 +221,17 @@ impl Reader for Scratch {
     }
 }
 
-impl Engine for Scratch {
+impl Engine for ScratchEngine {
     fn put(&mut self, key: &[u8], value: Bytes) -> Result<(), EngineError> {
-        match &mut self.diversion {
-            Some(diversion) if diversion.has(key) => (diversion.take)(key, &value),
+        match &mut self.redirect {
+            Some(redirect) if redirect.has(key) => (redirect.take)(key, &value),
             _ => self.layer_for(key).put(key, value),
         }
     }
 
     fn put_copy(&mut self, key: &[u8], value: &[u8]) -> Result<(), EngineError> {
-        match &mut self.diversion {
-            Some(diversion) if diversion.has(key) => (diversion.take)(key, value),
+        match &mut self.redirect {
+            Some(redirect) if redirect.has(key) => (redirect.take)(key, value),
             _ => self.layer_for(key).put_copy(key, value),
         }
     }
@@ -250,14 +253,14 @@ impl Engine for Scratch {
     }
 
     fn rename(&mut self, from: &[u8], to: &[u8]) -> Result<(), EngineError> {
-        self.refuse_diverted(|diversion| diversion.has(to))?;
+        self.refuse_diverted(|redirect| redirect.has(to))?;
         let Some(value) = self.take(from)? else { return Ok(()) };
         self.delete(from)?;
         self.put_patched(to, value)
     }
 
     fn delete(&mut self, key: &[u8]) -> Result<(), EngineError> {
-        self.refuse_diverted(|diversion| diversion.has(key))?;
+        self.refuse_diverted(|redirect| redirect.has(key))?;
         self.patched.remove(key);
         self.written.put_tombstone(key);
         Ok(())
@@ -298,7 +301,7 @@ impl Engine for Scratch {
         loop {
             cursor.fill()?;
             let Some((key, value)) = cursor.ahead.pop_front() else { return Ok(true) };
-            let after = self.shown(&key, Found::Given(value)).map(|value| value.len());
+            let after = self.shown(&key, FoundValue::Given(value)).map(|value| value.len());
             visitor(&key, self.view.get(&key)?.map(|value| value.len()), after);
         }
     }
@@ -329,13 +332,13 @@ mod tests {
 
     #[test]
     fn diverted_records_are_handed_out_and_never_reported_as_absent() {
-        let mut trial = Scratch::new(MemoryEngine::new().view(), &Arc::default());
+        let mut trial = ScratchEngine::new(MemoryEngine::new().view(), &Arc::default());
         let (tell, told) = std::sync::mpsc::channel();
-        let take: Taker = Box::new(move |key, value| {
+        let take: RedirectFn = Box::new(move |key, value| {
             tell.send([key, value].concat()).unwrap();
             Ok(())
         });
-        trial.divert(Diversion { range: b"b".to_vec()..b"d".to_vec(), take });
+        trial.divert(RangeRedirect { range: b"b".to_vec()..b"d".to_vec(), take });
         trial.put(b"b", Bytes::from_static(b"1")).unwrap();
         for key in [b"a", b"c", b"d"] {
             trial.put_copy(key, b"2").unwrap();
@@ -353,7 +356,7 @@ mod tests {
         let mut engine = MemoryEngine::new();
         engine.put(b"a", vec![7; 100_000].into()).unwrap();
         engine.write(1).unwrap();
-        let mut trial = Scratch::new(engine.view(), &Arc::default());
+        let mut trial = ScratchEngine::new(engine.view(), &Arc::default());
         trial.patch(b"a", &[Patch { offset: 50_000, bytes: b"x" }]).unwrap();
         trial.rename(b"a", b"b").unwrap();
         trial.patch(b"b", &[Patch { offset: 100_001, bytes: b"y" }]).unwrap();
@@ -375,7 +378,7 @@ mod tests {
         let mut engine = MemoryEngine::new();
         (0..RECORDS).for_each(|nth| engine.put_copy(&nth.to_be_bytes(), b"").unwrap());
         engine.write(1).unwrap();
-        let mut trial = Scratch::new(engine.view(), &Arc::default());
+        let mut trial = ScratchEngine::new(engine.view(), &Arc::default());
         for nth in 0..RECORDS / 2 {
             let ends = [trial.first(b"", b"z"), trial.last(b"", b"z")];
             let ends = ends.map(|end| end.unwrap().unwrap().0);
@@ -395,7 +398,7 @@ mod tests {
         }
         engine.write(7).unwrap();
         let fetched = Arc::default();
-        let mut trial = Scratch::new(engine.view(), &fetched);
+        let mut trial = ScratchEngine::new(engine.view(), &fetched);
         trial.put(b"a", Bytes::from_static(b"new")).unwrap();
         trial.put(b"d", Bytes::from_static(b"new")).unwrap();
         trial.delete(b"f").unwrap();

@@ -4,5 +4,5 @@ mod attended;
 mod mirror;
 pub mod suite;
 
-pub use attended::Attended;
+pub use attended::ThreadedEngine;
 pub use mirror::MirrorEngine;

@@ -64,22 +64,22 @@ impl From<Vec<u8>> for Prefetch {
 }
 
 /// A prefetch job, which blocks on the disk.
-pub struct Fetch(Box<dyn FnOnce() -> Fetched + Send>);
+pub struct FetchJob(Box<dyn FnOnce() -> FetchResult + Send>);
 
-impl Fetch {
+impl FetchJob {
     /// Creates a prefetch that runs `job`.
-    pub fn new(job: impl FnOnce() -> Fetched + Send + 'static) -> Self {
+    pub fn new(job: impl FnOnce() -> FetchResult + Send + 'static) -> Self {
         Self(Box::new(job))
     }
 
     /// Performs the reads. Pass the result to [`crate::Background::admit`].
     #[must_use]
-    pub fn run(self) -> Fetched {
+    pub fn run(self) -> FetchResult {
         (self.0)()
     }
 }
 
-impl fmt::Debug for Fetch {
+impl fmt::Debug for FetchJob {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("Fetch")
     }
@@ -129,7 +129,7 @@ impl Records {
 
 /// The result of a prefetch.
 #[derive(Debug, Default)]
-pub struct Fetched {
+pub struct FetchResult {
     /// The engine's epoch at the time of the read, which shows whether the records may be stale.
     pub(crate) epoch: u64,
     pub(crate) records: Vec<FetchedRecord>,
@@ -141,7 +141,7 @@ pub struct Fetched {
     pub(crate) failed: Option<EngineError>,
 }
 
-impl Fetched {
+impl FetchResult {
     /// Records that were read in `epoch`. Only the engine knows what that number means.
     #[must_use]
     pub fn new(epoch: u64, records: Vec<FetchedRecord>) -> Self {

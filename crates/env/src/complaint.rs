@@ -10,15 +10,15 @@ const EVERY: Duration = Duration::from_secs(60);
 
 /// A rate limiter for the log messages about one kind of problem.
 #[derive(Debug, Default)]
-pub struct Complaint(Mutex<Told>);
+pub struct LogLimiter(Mutex<LimiterState>);
 
 #[derive(Debug, Default)]
-struct Told {
+struct LimiterState {
     last: Option<Mono>,
     times: u64,
 }
 
-impl Complaint {
+impl LogLimiter {
     /// Counts an occurrence of the problem. If a message should be logged now, returns the number
     /// of occurrences since the last message.
     pub fn due(&self, now: Mono) -> Option<u64> {
@@ -38,7 +38,7 @@ mod tests {
 
     #[test]
     fn a_problem_is_reported_once_a_minute_with_its_count() {
-        let complaint = Complaint::default();
+        let complaint = LogLimiter::default();
         let at = |seconds| Mono(Duration::from_secs(seconds));
         assert_eq!(complaint.due(at(5)), Some(1));
         assert_eq!((complaint.due(at(6)), complaint.due(at(64))), (None, None));

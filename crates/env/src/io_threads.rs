@@ -28,9 +28,9 @@ use std::sync::Arc;
 
 use tokio::sync::mpsc;
 
-use self::pump::Pump;
+use self::pump::SocketTask;
 use self::stream::QueuedStream;
-use self::wakers::Wakers;
+use self::wakers::WakerChannel;
 use crate::net::Stream;
 use crate::tasks::Tasks;
 
@@ -47,9 +47,9 @@ pub struct IoThreads {
 struct IoThread {
     /// Sends new connections to the thread. The channel is unbounded because open connections are
     /// limited.
-    pumps: mpsc::UnboundedSender<Pump>,
-    to_thread: Arc<Wakers>,
-    to_loop: Arc<Wakers>,
+    pumps: mpsc::UnboundedSender<SocketTask>,
+    to_thread: Arc<WakerChannel>,
+    to_loop: Arc<WakerChannel>,
 }
 
 impl IoThreads {
@@ -72,20 +72,20 @@ impl IoThreads {
         let near =
             QueuedStream::new(&mut stream, Arc::clone(&queues), Arc::clone(&thread.to_thread));
         // If the thread has ended, the pump is dropped, which ends the connection.
-        drop(thread.pumps.send(Pump::new(stream, queues, Arc::clone(&thread.to_loop))));
+        drop(thread.pumps.send(SocketTask::new(stream, queues, Arc::clone(&thread.to_loop))));
         Box::new(near)
     }
 }
 
 impl IoThread {
     fn start(tasks: &Arc<dyn Tasks>, name: &str) -> io::Result<Self> {
-        let (pumps, mut coming) = mpsc::unbounded_channel::<Pump>();
-        let (to_thread, to_loop) = <(Arc<Wakers>, Arc<Wakers>)>::default();
+        let (pumps, mut coming) = mpsc::unbounded_channel::<SocketTask>();
+        let (to_thread, to_loop) = <(Arc<WakerChannel>, Arc<WakerChannel>)>::default();
         let (spawner, sent, received) =
             (Arc::clone(tasks), Arc::clone(&to_loop), Arc::clone(&to_thread));
         let main = move || -> crate::tasks::Task {
             Box::pin(async move {
-                Wakers::serve(&*spawner, sent, received);
+                WakerChannel::serve(&*spawner, sent, received);
                 while let Some(mut pump) = coming.recv().await {
                     pump.arrive();
                     let tasks = Arc::clone(&spawner);
@@ -94,7 +94,7 @@ impl IoThread {
             })
         };
         tasks.spawn_thread(name, Box::new(main))?;
-        Wakers::serve(&**tasks, Arc::clone(&to_thread), Arc::clone(&to_loop));
+        WakerChannel::serve(&**tasks, Arc::clone(&to_thread), Arc::clone(&to_loop));
         Ok(Self { pumps, to_thread, to_loop })
     }
 }

@@ -32,7 +32,7 @@ use std::sync::Arc;
 pub use blocks::{BLOCK_BYTES, Blocks};
 pub use cipher::Cipher;
 pub use clock::{Clock, Mono};
-pub use complaint::Complaint;
+pub use complaint::LogLimiter;
 pub use disk::{Disk, DiskFile, OpenMode};
 pub use expiry::Expiry;
 pub use net::{Listener, Net, Stream};

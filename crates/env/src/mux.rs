@@ -105,7 +105,7 @@ fn is_request_line(line: &[u8]) -> bool {
 }
 
 /// A connection whose first bytes were already consumed, and are replayed to its reader.
-struct Replayed {
+struct ReplayStream {
     first: Vec<u8>,
     at: usize,
     stream: Box<dyn Stream>,
@@ -114,7 +114,7 @@ struct Replayed {
 /// Returns a stream that yields the already consumed bytes `first`, and then continues with
 /// `stream`.
 pub fn replay(first: Vec<u8>, stream: Box<dyn Stream>) -> Box<dyn Stream> {
-    Box::new(Replayed { first, at: 0, stream })
+    Box::new(ReplayStream { first, at: 0, stream })
 }
 
 /// Waits until data arrives on `stream`. The returned stream still yields that data.
@@ -147,7 +147,7 @@ pub async fn sniff(stream: Box<dyn Stream>) -> io::Result<(Protocol, Box<dyn Str
 
 /// A connection whose protocol is known.
 #[expect(missing_debug_implementations, reason = "a stream has none")]
-pub struct Detected {
+pub struct DetectedStream {
     /// The detected protocol.
     pub protocol: Protocol,
     /// True if the connection uses HTTP/2.
@@ -161,7 +161,10 @@ pub struct Detected {
 ///
 /// # Errors
 /// The connection failed, or was closed before any data arrived.
-pub async fn detect(mut stream: Box<dyn Stream>, only: Option<Protocol>) -> io::Result<Detected> {
+pub async fn detect(
+    mut stream: Box<dyn Stream>,
+    only: Option<Protocol>,
+) -> io::Result<DetectedStream> {
     let mut first = Vec::with_capacity(1024);
     let protocol = loop {
         if stream.read_buf(&mut first).await? == 0 {
@@ -182,10 +185,10 @@ pub async fn detect(mut stream: Box<dyn Stream>, only: Option<Protocol>) -> io::
         first.reserve(1024);
     };
     let is_http2 = protocol == Protocol::Http && is_http2(&first) == Some(true);
-    Ok(Detected { protocol, is_http2, stream: replay(first, stream) })
+    Ok(DetectedStream { protocol, is_http2, stream: replay(first, stream) })
 }
 
-impl AsyncRead for Replayed {
+impl AsyncRead for ReplayStream {
     fn poll_read(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
@@ -205,7 +208,7 @@ impl AsyncRead for Replayed {
     }
 }
 
-impl AsyncWrite for Replayed {
+impl AsyncWrite for ReplayStream {
     fn poll_write(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
@@ -235,7 +238,7 @@ impl AsyncWrite for Replayed {
     }
 }
 
-impl Stream for Replayed {
+impl Stream for ReplayStream {
     fn peer_addr(&self) -> String {
         self.stream.peer_addr()
     }

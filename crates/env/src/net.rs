@@ -127,10 +127,10 @@ pub trait Listener {
 }
 
 /// A future that resolves to a newly opened connection.
-pub type Connecting = Pin<Box<dyn Future<Output = io::Result<Box<dyn Stream>>>>>;
+pub type ConnectFuture = Pin<Box<dyn Future<Output = io::Result<Box<dyn Stream>>>>>;
 
 /// A future that resolves to the addresses of a host name.
-pub type Resolving = Pin<Box<dyn Future<Output = io::Result<Vec<String>>>>>;
+pub type ResolveFuture = Pin<Box<dyn Future<Output = io::Result<Vec<String>>>>>;
 
 /// Opens listeners and connections.
 pub trait Net: Send + Sync {
@@ -156,10 +156,10 @@ pub trait Net: Send + Sync {
         Err(io::Error::new(io::ErrorKind::Unsupported, "this network has no Unix sockets"))
     }
     /// Connects to `addr` (`host:port`; names are resolved at each call).
-    fn connect(&self, addr: &str) -> Connecting;
+    fn connect(&self, addr: &str) -> ConnectFuture;
     /// Resolves `addr` (`host:port`) to its current addresses. A host name may have several
     /// addresses, and an IP address is returned unchanged.
-    fn resolve(&self, addr: &str) -> Resolving {
+    fn resolve(&self, addr: &str) -> ResolveFuture {
         let addr = addr.to_owned();
         Box::pin(std::future::ready(Ok(vec![addr])))
     }

@@ -23,16 +23,16 @@ pub enum PeerState {
     Reset,
 }
 
-type Locked = Mutex<Box<dyn Stream>>;
+type LockedStream = Mutex<Box<dyn Stream>>;
 
-fn lock(stream: &Locked) -> MutexGuard<'_, Box<dyn Stream>> {
+fn lock(stream: &LockedStream) -> MutexGuard<'_, Box<dyn Stream>> {
     stream.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// A handle that reports the [`PeerState`] of a stream. The handle does not keep the stream open,
 /// and needs no file descriptor of its own.
 #[derive(Debug)]
-pub struct PeerWatch(Weak<Locked>);
+pub struct PeerWatch(Weak<LockedStream>);
 
 impl PeerWatch {
     /// Replaces `stream` with an equivalent stream that the returned handle can inspect.
@@ -41,7 +41,7 @@ impl PeerWatch {
         let certified_names = original.certified_names().to_vec();
         let shared = Arc::new(Mutex::new(original));
         let watch = Self(Arc::downgrade(&shared));
-        *stream = Box::new(Watched { shared, certified_names });
+        *stream = Box::new(WatchedStream { shared, certified_names });
         watch
     }
 
@@ -62,12 +62,12 @@ impl Stream for Empty {
     }
 }
 
-struct Watched {
-    shared: Arc<Locked>,
+struct WatchedStream {
+    shared: Arc<LockedStream>,
     certified_names: Vec<String>,
 }
 
-impl AsyncRead for Watched {
+impl AsyncRead for WatchedStream {
     fn poll_read(
         self: Pin<&mut Self>,
         cx: &mut Context<'_>,
@@ -77,7 +77,7 @@ impl AsyncRead for Watched {
     }
 }
 
-impl AsyncWrite for Watched {
+impl AsyncWrite for WatchedStream {
     fn poll_write(
         self: Pin<&mut Self>,
         cx: &mut Context<'_>,
@@ -95,7 +95,7 @@ impl AsyncWrite for Watched {
     }
 }
 
-impl Stream for Watched {
+impl Stream for WatchedStream {
     fn peer_addr(&self) -> String {
         lock(&self.shared).peer_addr()
     }

@@ -11,12 +11,12 @@ use crate::blocks::{BLOCK_BYTES, Blocks};
 use crate::disk::{Disk, DiskFile, OpenMode, read_file, replace_file};
 
 /// A conformance test, which runs in its own empty directory.
-type Duty = fn(&dyn Disk, &Path);
+type TestCase = fn(&dyn Disk, &Path);
 
 /// Runs all conformance tests on `disk` under `dir`. The directory is created if it is missing, and
 /// is not cleaned up.
 pub fn check(disk: &dyn Disk, dir: &Path) {
-    let duties: [(&str, Duty); 21] = [
+    let duties: [(&str, TestCase); 21] = [
         ("create_dir", directories_are_created_with_their_parents),
         ("missing", what_is_missing_is_not_found),
         ("create_new", a_new_file_is_empty_and_must_not_exist),

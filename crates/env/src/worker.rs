@@ -24,7 +24,7 @@ pub struct Worker {
 pub type Permit = OwnedSemaphorePermit;
 
 /// A future that resolves to a [`Permit`] when one becomes available.
-pub type Queueing = Pin<Box<dyn Future<Output = Permit> + Send>>;
+pub type PermitFuture = Pin<Box<dyn Future<Output = Permit> + Send>>;
 
 /// A handle for receiving the result of a submitted job.
 #[derive(Debug)]
@@ -50,7 +50,7 @@ impl Worker {
 
     /// Waits for a permit. Permits are granted in request order.
     #[expect(clippy::missing_panics_doc, reason = "nobody closes the semaphore")]
-    pub fn queue(&self) -> Queueing {
+    pub fn queue(&self) -> PermitFuture {
         let permits = Arc::clone(&self.permits);
         Box::pin(async { permits.acquire_owned().await.expect("nobody closes the semaphore") })
     }

@@ -10,8 +10,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use http::{HeaderMap, HeaderValue, header};
-use quorate_api::acl::{AclVersion, Caller, Ended, Known, Proof};
-use quorate_api::audit::{OpenRecord, Outcome, Record, Sender, Subject};
+use quorate_api::acl::{AclVersion, Caller, Credentials, LogoutReason, StoredUser};
+use quorate_api::audit::{Category, OpenRecord, Outcome, Record, Sender};
 use quorate_api::error::cause::Cause;
 use quorate_api::limits::{
     COMMAND_BYTES_MAX, ETCD_CALLS_MAX, ETCD_CONNECTION_CALLS_MAX, ETCD_SMALL_REQUEST_BYTES_MAX,
@@ -239,11 +239,11 @@ impl Call {
     }
 
     /// Returns the caller's current ACL version, and its user unless the caller is unrestricted.
-    pub(crate) fn user(&self) -> Result<(AclVersion, Option<Arc<Known>>), Status> {
+    pub(crate) fn user(&self) -> Result<(AclVersion, Option<Arc<StoredUser>>), Status> {
         let users = self.server.api.roster().users();
         let now = self.caller.as_ref().ok_or(Status::NO_USER)?.now(&users);
         now.map(|(rights, known)| (rights, known.cloned())).map_err(|ended| {
-            if ended == Ended::Revoked {
+            if ended == LogoutReason::Revoked {
                 self.note(Record::of_revoked_login);
             }
             // This error makes the client log in again and retry the call.
@@ -272,14 +272,14 @@ impl Call {
     /// Like `check_admin`, but also accepts the users for which `is_allowed` returns true.
     pub(crate) fn check_admin_or(
         &self,
-        is_allowed: impl FnOnce(&Known) -> bool,
+        is_allowed: impl FnOnce(&StoredUser) -> bool,
     ) -> Result<AclVersion, Status> {
         let (rights, known) = self.user()?;
         if known.is_none_or(|it| it.user.is_root() || it.user.is_unrestricted() || is_allowed(&it))
         {
             return Ok(rights);
         }
-        self.note(|| Record::new(Subject::Denial, self.method.path()).with("the role root"));
+        self.note(|| Record::new(Category::Denial, self.method.path()).with("the role root"));
         Err(Status::PERMISSION_DENIED
             .because("this call requires the role root, or a user with all permissions"))
     }
@@ -326,7 +326,7 @@ impl Call {
     }
 
     /// Returns the caller's name and credential if [`Call::confirm_login`] must still check them.
-    pub(crate) fn unconfirmed_login(&self) -> Option<(Bytes, Proof)> {
+    pub(crate) fn unconfirmed_login(&self) -> Option<(Bytes, Credentials)> {
         let caller = self.caller.as_ref()?;
         let login = (caller.name(), self.server.tokens.logins.to_confirm(caller)?);
         (self.peer.confirmed.borrow().as_ref() != Some(&login)).then_some(login)
@@ -450,7 +450,7 @@ fn identify(server: &Server, peer: &Peer, token: Option<&[u8]>) -> Result<Caller
     let users = server.api.roster().users();
     let anybody = server.tokens.anybody(&users);
     // As in etcd, roles apply only while authentication is enabled.
-    let counts = |known: &Known| anybody.is_none() || !known.user.has_only_roles();
+    let counts = |known: &StoredUser| anybody.is_none() || !known.user.has_only_roles();
     if let Some(token) = token.filter(|token| !token.is_empty()) {
         match server.current_tokens().user_of(&users, token, server.env.clock.wall_ms()) {
             Some(Caller::Known(known, _)) if !counts(&known) => {}
@@ -461,7 +461,7 @@ fn identify(server: &Server, peer: &Peer, token: Option<&[u8]>) -> Result<Caller
     }
     if let Some(known) = users.certified(&peer.origin.certified_names).ok().filter(|it| counts(it))
     {
-        return Ok(Caller::of(known, Proof::Certificate));
+        return Ok(Caller::of(known, Credentials::Certificate));
     }
     anybody.ok_or_else(|| {
         // etcdctl's health check counts a node as healthy only if it gets PERMISSION_DENIED here.
@@ -477,7 +477,7 @@ fn identify(server: &Server, peer: &Peer, token: Option<&[u8]>) -> Result<Caller
 fn note_failure(server: &Server, peer: &Peer, token: Option<&[u8]>) {
     let names = &peer.origin.certified_names;
     let record = match (token, server.api.roster().users().certified(names)) {
-        (Some(_), _) => Record::new(Subject::Login, "token"),
+        (Some(_), _) => Record::new(Category::Login, "token"),
         (None, Err(why)) if !names.is_empty() => Record::of_certificate(names, why),
         // Do not audit missing credentials: many clients log in only after a first rejection.
         (None, _) => return,

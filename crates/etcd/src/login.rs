@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine as _};
 use hmac::{Hmac, KeyInit as _, Mac as _};
-use quorate_api::acl::{Caller, Logins, Users, Way, digest};
+use quorate_api::acl::{AcceptedLogin, Authenticator, Caller, Users, digest};
 use quorate_env::Rng;
 use sha2::Sha256;
 
@@ -25,7 +25,7 @@ const MAC_BYTES: usize = 32;
 
 /// Issues and verifies tokens.
 pub(crate) struct Tokens {
-    pub(crate) logins: Logins,
+    pub(crate) logins: Authenticator,
     /// The keys derived from the cluster secret. Empty if there is no secret.
     keys: Vec<Vec<u8>>,
     own_key: OnceCell<Vec<u8>>,
@@ -37,7 +37,7 @@ pub(crate) struct Tokens {
 impl Tokens {
     pub(crate) fn new(options: &Options, rng: Arc<dyn Rng>) -> Self {
         Self {
-            logins: Logins::new(options.password.as_deref(), options.is_unlocked),
+            logins: Authenticator::new(options.password.as_deref(), options.is_unlocked),
             keys: options.token_keys.clone(),
             own_key: OnceCell::new(),
             rng,
@@ -76,7 +76,7 @@ impl Tokens {
         let token = BASE64_URL_SAFE_NO_PAD.decode(token).ok()?;
         let (end, rest) = token.split_first_chunk()?;
         let (given, name) = rest.split_at_checked(MAC_BYTES)?;
-        let fits = |way: &Way<'_>| {
+        let fits = |way: &AcceptedLogin<'_>| {
             self.keys().iter().any(|key| mac(key, *end, way).verify_slice(given).is_ok())
         };
         let way = self.logins.ways(users, name).into_iter().find(fits)?;
@@ -84,7 +84,7 @@ impl Tokens {
     }
 }
 
-fn mac(key: &[u8], end: [u8; 8], way: &Way<'_>) -> Hmac<Sha256> {
+fn mac(key: &[u8], end: [u8; 8], way: &AcceptedLogin<'_>) -> Hmac<Sha256> {
     // Include the user's creation revision, so that a recreated user rejects old tokens.
     let born = if let Caller::Known(known, _) = &way.caller { known.born } else { 0 };
     let digest = way.digest.unwrap_or_default().as_bytes();
@@ -97,7 +97,7 @@ fn mac(key: &[u8], end: [u8; 8], way: &Way<'_>) -> Hmac<Sha256> {
 
 #[cfg(test)]
 mod tests {
-    use quorate_api::acl::{AclVersion, DEFAULT_USER, Known, User};
+    use quorate_api::acl::{AclVersion, DEFAULT_USER, StoredUser, User};
 
     use super::*;
 
@@ -112,7 +112,13 @@ mod tests {
     fn ann(rules: &str, born: u64) -> Users {
         let (mut users, mut user) = (Users::default(), User::default());
         rules.split(' ').for_each(|rule| user.set(rule.as_bytes()).unwrap());
-        users.put(Known { name: "ann".into(), user, born, acl_version: AclVersion(9), changed: 9 });
+        users.put(StoredUser {
+            name: "ann".into(),
+            user,
+            born,
+            acl_version: AclVersion(9),
+            changed: 9,
+        });
         users
     }
 

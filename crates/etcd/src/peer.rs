@@ -7,9 +7,9 @@ use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::time::Duration;
 
 use bytes::{Buf, Bytes};
-use quorate_api::acl::Proof;
+use quorate_api::acl::Credentials;
 use quorate_api::audit::{Actor, Sender};
-use quorate_api::buffers::{Account, Awaited, Charge};
+use quorate_api::buffers::{Account, Charge, FreedBy};
 use quorate_api::limits::{OUTPUT_BYTES_PAUSE, UNREAD_BYTES_FREE, UNREAD_BYTES_MAX};
 use quorate_env::Stream;
 use tokio::sync::{Mutex, MutexGuard};
@@ -66,7 +66,7 @@ pub(crate) struct Peer {
     /// True once a call on this connection has had an authenticated caller.
     pub(crate) has_logged_in: Cell<bool>,
     /// The last login that was checked after a read barrier.
-    pub(crate) confirmed: RefCell<Option<(Bytes, Proof)>>,
+    pub(crate) confirmed: RefCell<Option<(Bytes, Credentials)>>,
     /// The number of the connection's calls in progress.
     pub(crate) calls: Cell<usize>,
     /// The number of those calls that may stay open indefinitely.
@@ -186,9 +186,9 @@ impl Peer {
         let awaits_client =
             responses > UNREAD_BYTES_FREE || unread + incomplete > account.bytes() / 2;
         account.set_awaited(match awaits_client {
-            false => Awaited::Node,
-            true if incomplete > unread => Awaited::Sending,
-            true => Awaited::Reading,
+            false => FreedBy::Node,
+            true if incomplete > unread => FreedBy::Sending,
+            true => FreedBy::Reading,
         });
     }
 

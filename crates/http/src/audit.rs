@@ -1,16 +1,17 @@
 //! Converts administrative requests into audit log records.
 
-use quorate_api::audit::{Outcome, Record, Subject};
+use quorate_api::audit::{Category, Outcome, Record};
 use quorate_api::growth::Order;
 use quorate_api::prefix::Prefix;
-use quorate_api::{AdminReply, AdminRequest, Caution, Error, Place, size};
+use quorate_api::{AdminReply, AdminRequest, Error, Place, QuorumCheck, size};
 
 /// Returns the audit record for a request, or `None` if it changes nothing and reveals no data.
 pub(crate) fn record(request: &AdminRequest) -> Option<Record> {
-    let change = |action, member: Option<&String>| Record::new(Subject::Members, action).on(member);
-    let forced = |record: Record, caution| match caution {
-        Caution::Force => record.with("forced"),
-        Caution::KeepMajority => record,
+    let change =
+        |action, member: Option<&String>| Record::new(Category::Members, action).on(member);
+    let forced = |record: Record, quorum_check| match quorum_check {
+        QuorumCheck::Force => record.with("forced"),
+        QuorumCheck::KeepMajority => record,
     };
     Some(match request {
         AdminRequest::Join { id, addr, place } => change("join", id.as_ref()).with(match place {
@@ -18,10 +19,12 @@ pub(crate) fn record(request: &AdminRequest) -> Option<Record> {
             Place::Learner => format!("at {addr}, as a learner"),
             Place::Of(old) => format!("at {addr}, in place of {old}"),
         }),
-        AdminRequest::Leave { member, caution } => forced(change("leave", Some(member)), *caution),
+        AdminRequest::Leave { member, quorum_check } => {
+            forced(change("leave", Some(member)), *quorum_check)
+        }
         AdminRequest::Promote { member } => change("promote", Some(member)),
-        AdminRequest::Demote { member, caution } => {
-            forced(change("demote", Some(member)), *caution)
+        AdminRequest::Demote { member, quorum_check } => {
+            forced(change("demote", Some(member)), *quorum_check)
         }
         AdminRequest::Transfer { to } => change("transfer", to.as_ref()),
         AdminRequest::SetPolicy(Some(policy)) => change("policy", None).with(policy.to_string()),
@@ -49,10 +52,10 @@ pub(crate) fn record(request: &AdminRequest) -> Option<Record> {
             | Order::Namespace { is_dry_run: true, .. } => return None,
         }),
         AdminRequest::ReadLog { index } => {
-            Record::new(Subject::Backup, "read-log").on([index.to_string()])
+            Record::new(Category::Backup, "read-log").on([index.to_string()])
         }
         AdminRequest::ListLog { before, limit } => {
-            Record::new(Subject::Backup, "read-log").with(match *before {
+            Record::new(Category::Backup, "read-log").with(match *before {
                 u64::MAX => format!("the newest {limit}"),
                 before => format!("{limit} before {before}"),
             })

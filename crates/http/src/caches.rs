@@ -7,7 +7,7 @@ use axum::extract::Request;
 use axum::http::Uri;
 use axum::response::Response;
 use axum::routing::{get, post};
-use quorate_api::audit::{Outcome, Record, Subject};
+use quorate_api::audit::{Category, Outcome, Record};
 use quorate_api::prefix::Prefix;
 use quorate_api::{CommandId, Consistency, OwnedCall, Reply};
 use quorate_cluster::documents::memory::CacheList;
@@ -72,7 +72,7 @@ async fn change(client: &Client, request: Request, id: CommandId) -> Result<Resp
         words.extend([prefix.db().to_string().into_bytes(), prefix.bytes().to_vec()]);
     }
     let call = command(words)?;
-    let record = Record::new(Subject::Settings, action).on(prefixes.iter().map(Prefix::to_string));
+    let record = Record::new(Category::Settings, action).on(prefixes.iter().map(Prefix::to_string));
     let record = client.begin_record(record)?;
     let answer = client.execute(call).await;
     record.end(answer.as_ref().map_or(Outcome::Failed, Outcome::of));

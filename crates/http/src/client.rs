@@ -10,12 +10,12 @@ use axum::http::StatusCode;
 use axum::http::request::Parts;
 use bytes::Bytes;
 use quorate_api::acl::{
-    AclVersion, Caller, Ended, Known, LOGIN_WAIT_MAX, Logins, ReadableKeys, Users,
-    catch_up_for_login,
+    AclVersion, Authenticator, Caller, LOGIN_WAIT_MAX, LogoutReason, ReadableKeys, StoredUser,
+    Users, catch_up_for_login,
 };
-use quorate_api::audit::{Actor, Audit, OpenRecord, Outcome, Record, Subject};
+use quorate_api::audit::{Actor, Audit, Category, OpenRecord, Outcome, Record};
 use quorate_api::buffers::Account;
-use quorate_api::traffic::{Observed, Origin, Tap};
+use quorate_api::traffic::{ObservedAccess, Origin, Tap};
 use quorate_api::versioned::watch::{WatchRequest, Watcher};
 use quorate_api::versioned::{Changes, Refusal, Request, TxnLimits};
 use quorate_api::{
@@ -67,7 +67,7 @@ pub(crate) struct Client {
     pub(crate) settings: Arc<OnceLock<mpsc::Sender<crate::settings::SettingsRequest>>>,
     /// The node's default read consistency.
     consistency: Consistency,
-    logins: Arc<Logins>,
+    logins: Arc<Authenticator>,
     peer: Arc<Peer>,
     caller: Caller,
     /// The current users. A caller may have lost permissions since its request began.
@@ -158,7 +158,7 @@ impl Client {
             txn_limits: options.txn_limits,
             settings: Arc::default(),
             consistency: options.consistency,
-            logins: Arc::new(Logins::new(options.password.as_deref(), options.is_unlocked)),
+            logins: Arc::new(Authenticator::new(options.password.as_deref(), options.is_unlocked)),
             peer: Arc::default(),
             caller: Caller::Free(AclVersion::IMPLIED),
             users: options.users.clone(),
@@ -186,7 +186,7 @@ impl Client {
     }
 
     /// Runs the permission `check` on the caller's current user, and returns the ACL version.
-    fn check(&self, check: impl FnOnce(&Known) -> Verdict) -> Result<AclVersion, Problem> {
+    fn check(&self, check: impl FnOnce(&StoredUser) -> Verdict) -> Result<AclVersion, Problem> {
         let users = self.users.as_ref().map_or_else(Arc::default, |it| Arc::clone(&it.borrow()));
         match self.caller.now(&users) {
             Ok((rights, known)) => {
@@ -194,10 +194,10 @@ impl Client {
                 verdict.map_err(|denial| self.deny(*denial))?;
                 Ok(rights)
             }
-            Err(Ended::Revoked) => {
+            Err(LogoutReason::Revoked) => {
                 Err(self.deny(Denial { problem: changed(), record: Record::of_revoked_login() }))
             }
-            Err(Ended::UserGone) => Err(changed()),
+            Err(LogoutReason::UserGone) => Err(changed()),
         }
     }
 
@@ -206,7 +206,7 @@ impl Client {
     async fn confirm(
         &self,
         needs_cluster: bool,
-        check: impl Fn(&Known) -> Verdict,
+        check: impl Fn(&StoredUser) -> Verdict,
     ) -> Result<AclVersion, Problem> {
         let acl_version = self.check(&check)?;
         if !needs_cluster || self.logins.to_confirm(&self.caller).is_none() {
@@ -233,7 +233,7 @@ impl Client {
     fn deny(&self, Denial { problem, record }: Denial) -> Problem {
         let record = record.by(self.actor());
         if let Some(denials) = self.outlets.denials.get()
-            && record.subject == Subject::Denial
+            && record.subject == Category::Denial
         {
             // ACL LOG keeps only the latest denials, so it is acceptable to drop some in a flood.
             drop(denials.try_send(record.clone()));
@@ -275,7 +275,7 @@ impl Client {
     /// a response.
     pub(crate) fn is_allowed(
         &self,
-        check: impl FnOnce(&Known) -> Verdict,
+        check: impl FnOnce(&StoredUser) -> Verdict,
     ) -> Result<bool, Problem> {
         let mut is_allowed = true;
         self.check(|known| {
@@ -381,7 +381,8 @@ impl Client {
     /// Creates a watcher of versioned keys. The node ends it when the caller's permissions change.
     pub(crate) async fn watch(&self, request: WatchRequest) -> Result<Watcher, Problem> {
         let args = Changes { range: request.range.clone(), ..Changes::default() }.args();
-        let check = |known: &Known| rights::check(known, CommandId::VkvChanges, args.as_args());
+        let check =
+            |known: &StoredUser| rights::check(known, CommandId::VkvChanges, args.as_args());
         let acl_version = self.confirm(true, check).await?;
         Ok(self.handle.watch(acl_version, request).await?)
     }
@@ -395,7 +396,7 @@ impl Client {
 
     /// Authorizes and executes a call. The outer error means that the call was not sent.
     pub(crate) async fn execute(&self, call: OwnedCall) -> Result<Answer, Problem> {
-        let check = |known: &Known| {
+        let check = |known: &StoredUser| {
             rights::check_db(known, call.db)?;
             rights::check(known, call.spec.id, call.args.as_args())
         };
@@ -407,7 +408,7 @@ impl Client {
             let user = self.caller.name();
             let addr = self.peer.addr.as_str();
             let origin = Origin { addr, user: &user, library: "HTTP", ..Origin::default() };
-            self.tap.report(Observed::Command(origin, call.as_call()));
+            self.tap.report(ObservedAccess::Command(origin, call.as_call()));
         }
         let record = || Record::of_write(call.spec, call.db, call.args.as_args()).by(self.actor());
         let record = if call.spec.is_write() {
@@ -428,7 +429,7 @@ impl Client {
     pub(crate) async fn back_up(&self, consistency: Consistency) -> Result<Backup, Problem> {
         self.confirm(!self.is_stale(consistency), rights::check_backup).await?;
         let record =
-            self.audit.begin(|| Record::new(Subject::Backup, "backup").by(self.actor()))?;
+            self.audit.begin(|| Record::new(Category::Backup, "backup").by(self.actor()))?;
         let backup = self.handle.back_up(consistency).await;
         record.end(backup.as_ref().map_or_else(Outcome::of_error, |_| Outcome::Ok));
         Ok(backup?)
@@ -494,7 +495,7 @@ impl Client {
         request: AdminRequest,
     ) -> Result<Result<AdminReply, Error>, Problem> {
         let record = audit::record(&request);
-        let is_change = record.as_ref().is_some_and(|record| record.subject == Subject::Members);
+        let is_change = record.as_ref().is_some_and(|record| record.subject == Category::Members);
         self.confirm(is_change, |known| rights::check_request(known, &request)).await?;
         let record = record.map(|record| self.begin_record(record)).transpose()?;
         let answer = self.handle.administer(request).await;

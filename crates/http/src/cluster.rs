@@ -97,9 +97,9 @@ async fn leave(
     request: Request,
 ) -> Result<Response, Problem> {
     let (head, _) = request.into_parts();
-    let caution = query::caution(&head.uri)?;
+    let quorum_check = query::quorum_check(&head.uri)?;
     let member = member_in(&head.uri, "")?;
-    client.change(AdminRequest::Leave { member, caution }).await?;
+    client.change(AdminRequest::Leave { member, quorum_check }).await?;
     Ok(answer::empty(StatusCode::NO_CONTENT))
 }
 
@@ -119,9 +119,9 @@ async fn demote(
     request: Request,
 ) -> Result<Response, Problem> {
     let (head, _) = request.into_parts();
-    let caution = query::caution(&head.uri)?;
+    let quorum_check = query::quorum_check(&head.uri)?;
     let member = member_in(&head.uri, "/demote")?;
-    client.change(AdminRequest::Demote { member, caution }).await?;
+    client.change(AdminRequest::Demote { member, quorum_check }).await?;
     Ok(answer::empty(StatusCode::NO_CONTENT))
 }
 

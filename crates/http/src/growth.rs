@@ -10,7 +10,7 @@ use axum::response::Response;
 use axum::routing::{get, post};
 use quorate_api::growth::Order;
 use quorate_api::limits::SHARDS_MAX;
-use quorate_api::{AdminReply, AdminRequest, Caution};
+use quorate_api::{AdminReply, AdminRequest, QuorumCheck};
 use quorate_cluster::documents::changes::{Balance, Changes, Move};
 use serde::Deserialize;
 
@@ -127,7 +127,7 @@ async fn cancel(RequestClient(client): RequestClient, uri: Uri) -> Result<Respon
 }
 
 async fn adopt(RequestClient(client): RequestClient, uri: Uri) -> Result<Response, Problem> {
-    if query::caution(&uri)? != Caution::Force {
+    if query::quorum_check(&uri)? != QuorumCheck::Force {
         client.may_ask(&AdminRequest::Shards(Order::Adopt))?;
         return Err(Problem::bad(
             "Returning the slots to the original shard loses all writes that the new shard has \

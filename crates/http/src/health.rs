@@ -10,7 +10,7 @@ use axum::response::Response;
 use axum::routing::get;
 use quorate_api::limits::{DATABASES, VOTERS_MAX};
 use quorate_api::namespace::{Namespaces, SLOTS_ONLY};
-use quorate_api::placement::Wanted;
+use quorate_api::placement::DesiredRole;
 use quorate_api::shards::{ShardId, ShardStatus};
 use quorate_api::slot::slot;
 use quorate_api::status::{Role, Wish};
@@ -206,7 +206,7 @@ fn shards(status: &Status) -> Option<Check> {
 fn counts_on(root: &Status, shard: &ShardStatus) -> bool {
     let mut voters = shard.known.members.iter().filter(|it| it.voter);
     let is_missing = match root.layout.as_ref().and_then(|layout| layout.voters_of(shard.shard)) {
-        Some(placed) => shard.wanted == Wanted::Voter && voters.clone().count() < placed.len(),
+        Some(placed) => shard.wanted == DesiredRole::Voter && voters.clone().count() < placed.len(),
         None => needs_votes(root),
     };
     is_missing || voters.any(|it| it.id == root.id)

@@ -10,7 +10,7 @@ use axum::response::Response;
 use axum::routing::get;
 use quorate_api::Figures;
 use quorate_api::audit::AuditStats;
-use quorate_api::figures::{Figure, Kind, Labels, Value, seconds};
+use quorate_api::figures::{Kind, Labels, Metric, Value, seconds};
 use quorate_env::net::Certificate;
 
 use crate::client::{Client, RequestClient, Stats};
@@ -93,7 +93,7 @@ pub(crate) fn page(figures: &Figures, shows_users: bool) -> String {
     };
     let own = figures.all().iter().map(|figure| ("quorate_", figure));
     let aliases = figures.aliases().iter().map(|figure| ("", figure));
-    for (prefix, Figure { name, help, kind, samples, of_shards }) in own.chain(aliases) {
+    for (prefix, Metric { name, help, kind, samples, of_shards }) in own.chain(aliases) {
         let kind = match kind {
             Kind::Gauge => "gauge",
             Kind::Counter => "counter",

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use axum::extract::Query;
 use axum::http::Uri;
-use quorate_api::{Caution, Consistency};
+use quorate_api::{Consistency, QuorumCheck};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 
@@ -97,11 +97,11 @@ pub(crate) fn after(uri: &Uri) -> Result<Option<String>, Problem> {
 ///
 /// # Errors
 /// An unknown parameter or value.
-pub(crate) fn caution(uri: &Uri) -> Result<Caution, Problem> {
+pub(crate) fn quorum_check(uri: &Uri) -> Result<QuorumCheck, Problem> {
     let ChangeParameters { force } = parse(uri)?;
     match force.as_deref() {
-        None | Some("false") => Ok(Caution::KeepMajority),
-        Some("true") => Ok(Caution::Force),
+        None | Some("false") => Ok(QuorumCheck::KeepMajority),
+        Some("true") => Ok(QuorumCheck::Force),
         Some(other) => Err(Problem::bad(format!("force={other} is neither true nor false."))),
     }
 }

@@ -4,8 +4,8 @@
 //! Handlers reach the node only through the [`Client`](crate::client::Client), which runs these
 //! checks. No route can therefore skip authorization, and HTTP needs no separate permission model.
 
-use quorate_api::acl::Known;
-use quorate_api::audit::{Record, Subject};
+use quorate_api::acl::StoredUser;
+use quorate_api::audit::{Category, Record};
 use quorate_api::growth::Order;
 use quorate_api::{AdminRequest, Args, CommandId, Kind, OwnedArgs, command};
 
@@ -25,7 +25,7 @@ pub(crate) type Verdict = Result<(), Box<Denial>>;
 
 /// Checks that `known` may execute `args`. This front-end's internal commands are checked as the
 /// equivalent Redis commands.
-pub(crate) fn check(known: &Known, id: CommandId, args: Args<'_>) -> Verdict {
+pub(crate) fn check(known: &StoredUser, id: CommandId, args: Args<'_>) -> Verdict {
     // Omit the value, which the check does not need, and which may be large.
     match id {
         CommandId::KvGet => check_as(known, CommandId::Get, &[args.at(1)]),
@@ -53,19 +53,19 @@ pub(crate) fn check(known: &Known, id: CommandId, args: Args<'_>) -> Verdict {
 }
 
 /// Checks that `known` may execute the command `id` with these arguments.
-pub(crate) fn check_as(known: &Known, id: CommandId, arguments: &[&[u8]]) -> Verdict {
+pub(crate) fn check_as(known: &StoredUser, id: CommandId, arguments: &[&[u8]]) -> Verdict {
     let name = [command::spec(id).name.as_bytes()];
     check(known, id, OwnedArgs::new(name.iter().chain(arguments)).as_args())
 }
 
 /// Checks that `known` may use the database `db`.
-pub(crate) fn check_db(known: &Known, db: u8) -> Verdict {
+pub(crate) fn check_db(known: &StoredUser, db: u8) -> Verdict {
     if db == 0 { Ok(()) } else { check_as(known, CommandId::Select, &[db.to_string().as_bytes()]) }
 }
 
 /// Checks the permission to see the type, revision, expiry and size of a key of type `kind`. The
 /// user must be allowed to read the key, and to run the commands that reveal the same data.
-pub(crate) fn check_details(known: &Known, kind: &str, key: &[u8]) -> Verdict {
+pub(crate) fn check_details(known: &StoredUser, kind: &str, key: &[u8]) -> Verdict {
     use CommandId as Id;
     if known.user.is_unrestricted() {
         return Ok(());
@@ -80,18 +80,18 @@ pub(crate) fn check_details(known: &Known, kind: &str, key: &[u8]) -> Verdict {
 }
 
 /// Checks the permission to see the node's status: `/v1/node`, `/v1/cluster` and `/metrics`.
-pub(crate) fn check_look(known: &Known) -> Verdict {
+pub(crate) fn check_look(known: &StoredUser) -> Verdict {
     check_as(known, CommandId::Info, &[])
 }
 
 /// Checks the permission to see the names of other users.
-pub(crate) fn check_user_names(known: &Known) -> Verdict {
+pub(crate) fn check_user_names(known: &StoredUser) -> Verdict {
     check_as(known, CommandId::Acl, &[b"USERS"])
         .or_else(|_| check_as(known, CommandId::Acl, &[b"LIST"]))
 }
 
 /// Checks an administrator's request.
-pub(crate) fn check_request(known: &Known, request: &AdminRequest) -> Verdict {
+pub(crate) fn check_request(known: &StoredUser, request: &AdminRequest) -> Verdict {
     match request {
         AdminRequest::ClusterStatus => check_look(known),
         AdminRequest::ReadLog { .. }
@@ -113,12 +113,12 @@ pub(crate) fn check_request(known: &Known, request: &AdminRequest) -> Verdict {
     }
 }
 
-fn check_members(known: &Known) -> Verdict {
+fn check_members(known: &StoredUser) -> Verdict {
     check_as(known, CommandId::Config, &[b"SET", b"members", b""])
 }
 
 /// Checks the permission to read the Raft log, which contains the commands of all users.
-fn check_all(known: &Known) -> Verdict {
+fn check_all(known: &StoredUser) -> Verdict {
     let detail = "The Raft log contains the data of all users, so reading it requires all \
                   permissions (~* &* +@all).";
     demand(known.user.is_unrestricted(), "read-log", "all rights", detail)
@@ -126,14 +126,14 @@ fn check_all(known: &Known) -> Verdict {
 
 /// Checks the permission to watch traffic. As with MONITOR, seeing keys requires access to all
 /// keys.
-pub(crate) fn check_traffic(known: &Known) -> Verdict {
+pub(crate) fn check_traffic(known: &StoredUser) -> Verdict {
     check_as(known, CommandId::Monitor, &[])?;
     let detail = "A plan names the keys of all users, so it requires the ACL rules +monitor %R~*.";
     demand(known.user.reads_all_keys(), "shard-plan", "monitor on all keys", detail)
 }
 
 /// Checks a request for a backup.
-pub(crate) fn check_backup(known: &Known) -> Verdict {
+pub(crate) fn check_backup(known: &StoredUser) -> Verdict {
     let detail = "A backup contains the data of all users, so it requires the ACL rules +sync \
                   %R~*, or all permissions.";
     demand(known.user.may_back_up(), "backup", "sync on all keys", detail)
@@ -143,6 +143,6 @@ fn demand(has_right: bool, action: &str, right: &'static str, detail: &'static s
     if has_right {
         return Ok(());
     }
-    let record = Record::new(Subject::Denial, action).with(right);
+    let record = Record::new(Category::Denial, action).with(right);
     Err(Box::new(Denial { problem: Problem::new(ProblemKind::Forbidden, detail), record }))
 }

@@ -9,7 +9,7 @@ use axum::extract::Request;
 use axum::http::Uri;
 use axum::response::Response;
 use axum::routing::{get, post};
-use quorate_api::audit::{Outcome, Record, Subject};
+use quorate_api::audit::{Category, Outcome, Record};
 use quorate_api::{CommandId, Error};
 use serde::{Deserialize, Serialize};
 use tokio::sync::{mpsc, oneshot};
@@ -130,8 +130,10 @@ async fn change(client: &Client, uri: &Uri, value: Option<String>) -> Result<Res
     let version = given.number("version", 1..=u64::MAX)?;
     let (is_check, is_forced) = (given.is_on("check")?, given.is_on("force")?);
     let record = match &value {
-        Some(value) => Record::new(Subject::Settings, "config|set").with(format!("{name}={value}")),
-        None => Record::new(Subject::Settings, "config|reset"),
+        Some(value) => {
+            Record::new(Category::Settings, "config|set").with(format!("{name}={value}"))
+        }
+        None => Record::new(Category::Settings, "config|reset"),
     };
     let record = (!is_check).then(|| client.begin_record(record.on([&name]))).transpose()?;
     let answer =

@@ -5,7 +5,7 @@ use std::time::Duration;
 use quorate_api::Status;
 use quorate_api::alarm::Alarm;
 use quorate_api::backup::BackupStatus;
-use quorate_api::backup::archive::{ArchiveStatus, Point};
+use quorate_api::backup::archive::{ArchiveStatus, RecoveryPoint};
 use quorate_cluster::documents::members::{Leader, Member};
 use quorate_cluster::documents::node::{Database, Snapshot};
 use quorate_cluster::documents::policy::PolicyView;
@@ -116,7 +116,7 @@ struct Span {
 
 impl<'a> From<(Duration, &'a ArchiveStatus)> for Archive<'a> {
     fn from((every, it): (Duration, &'a ArchiveStatus)) -> Self {
-        let span = |(from, to): (Point, Point)| Span {
+        let span = |(from, to): (RecoveryPoint, RecoveryPoint)| Span {
             from_index: from.index,
             from_ms: from.at_ms,
             to_index: to.index,

@@ -13,7 +13,7 @@
 use quorate_api::Args;
 use quorate_client::halt::{Halt, Outcome, key_name};
 use quorate_rdb::document::may_match_many;
-use quorate_rdb::{Key, Piece, Rebuild};
+use quorate_rdb::{CommandBuilder, Key, Piece};
 
 use super::blocks::Blocks;
 use super::commands::{self, is, number};
@@ -109,7 +109,7 @@ struct GroupSink<'a>(&'a mut Blocks);
 
 impl Sink for GroupSink<'_> {
     fn key(&mut self, key: &Key, pieces: Pieces<'_>) -> Outcome<()> {
-        let mut rebuild = Rebuild::onto(&key.name, key.deadline_ms);
+        let mut rebuild = CommandBuilder::onto(&key.name, key.deadline_ms);
         let unfit = |cause| Halt::Unfit(format!("{}: {cause}", key_name(key.db, &key.name)));
         while let Some(piece) = pieces()? {
             if matches!(piece, Piece::Group(_))

@@ -12,7 +12,7 @@ use quorate_api::limits::{COMMAND_BYTES_MAX, IMPORT_POSITION_BYTES_MAX, TRANSACT
 use quorate_api::{Args, OwnedArgs};
 use quorate_client::halt::{Halt, Outcome, key_name};
 use quorate_client::redis::connection::{put_command, put_header, put_word};
-use quorate_rdb::{Key, Piece, Rebuild};
+use quorate_rdb::{CommandBuilder, Key, Piece};
 
 use super::commands::{self, Commands};
 use super::record::Position;
@@ -256,7 +256,7 @@ impl Blocks {
 impl Sink for Blocks {
     fn key(&mut self, key: &Key, pieces: Pieces<'_>) -> Outcome<()> {
         let route = self.routes.of_key(key.db, &key.name).at;
-        let mut rebuild = Rebuild::new(&key.name, key.deadline_ms);
+        let mut rebuild = CommandBuilder::new(&key.name, key.deadline_ms);
         while let Some(piece) = pieces()? {
             if let Piece::String(value) = &piece
                 && key.deadline_ms.is_none()

@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 
 use quorate_client::redis::connection::{field, items};
-use quorate_rdb::{Counters, Field, Group, Id, Key, Kind, Pending, Piece, document};
+use quorate_rdb::{Field, Group, Id, Key, Kind, PendingEntry, Piece, StreamMeta, document};
 use quorate_resp::Value;
 
 use super::sketch;
@@ -220,7 +220,7 @@ impl<'a> Probes<'a> {
                 });
                 self.add(&["XRANGE"], range, "entries", expected);
             }
-            Piece::Counters(Counters { last, deleted, added }) => {
+            Piece::Counters(StreamMeta { last, deleted, added }) => {
                 let expected =
                     Value::Array(vec![bulk(word(last)), bulk(word(deleted)), int(added)]);
                 let what = "last ID, highest deleted ID or count of added entries";
@@ -277,7 +277,7 @@ impl<'a> Probes<'a> {
 
     /// Adds the probes for one consumer's pending entries. For each entry, XPENDING returns the ID,
     /// the consumer, the idle time and the delivery count.
-    fn pending(&mut self, [group, consumer]: [&[u8]; 2], all: &[Pending]) {
+    fn pending(&mut self, [group, consumer]: [&[u8]; 2], all: &[PendingEntry]) {
         let Some((first, last)) = all.first().zip(all.last()) else { return };
         let more =
             vec![group.into(), word(first.id), word(last.id), word(all.len()), consumer.into()];

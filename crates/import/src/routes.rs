@@ -14,7 +14,7 @@ use std::sync::Arc;
 
 use quorate_api::limits::DATABASES;
 use quorate_api::namespace::{NamespaceId, Namespaces};
-use quorate_api::scope::{FullScope, Need, Scope};
+use quorate_api::scope::{DataAccess, FullScope, Scope};
 use quorate_api::shards::{Ownership, ShardId, ShardMap};
 use quorate_api::{Args, OwnedArgs, Reply, command};
 use quorate_client::halt::{Halt, Outcome};
@@ -280,8 +280,8 @@ impl Routes {
             _ => return Ok(vec![(&self.root, db, None)]),
         };
         let why = match self.namespaces.need(db.try_into().unwrap_or(u8::MAX), spec, args) {
-            Ok(Need::One(scope)) => return Ok(vec![(self.of_scope(scope), db, None)]),
-            Ok(Need::SeveralSlots) if is_any(&LISTS_OF_KEYS) => {
+            Ok(DataAccess::One(scope)) => return Ok(vec![(self.of_scope(scope), db, None)]),
+            Ok(DataAccess::SeveralSlots) if is_any(&LISTS_OF_KEYS) => {
                 let of_key = |at| (at, self.of_key(db, args.at(at)).at);
                 let places = BTreeMap::from_iter(spec.key_positions(args).map(of_key));
                 let used = BTreeSet::from_iter(places.values());

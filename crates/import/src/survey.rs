@@ -8,7 +8,7 @@ use quorate_api::functions::Library;
 use quorate_api::limits::LIBRARIES_BYTES_MAX;
 use quorate_client::halt::{Halt, Outcome, key_name};
 use quorate_client::redis::connection::{field, items};
-use quorate_rdb::{Key, Kind, Piece, Quoted, Rebuild, libraries};
+use quorate_rdb::{CommandBuilder, Key, Kind, Piece, Quoted, libraries};
 use quorate_resp::Value;
 use quorate_script::portable;
 
@@ -157,7 +157,7 @@ impl Sink for Survey {
             let (size, elements) = (piece.bytes(), piece.elements());
             if size > HARMLESS_BYTES || elements > HARMLESS_ELEMENTS {
                 let unfit = |why| Halt::Unfit(format!("{}: {why}", key_name(key.db, &key.name)));
-                Rebuild::new(&key.name, None).command(&piece).map_err(unfit)?;
+                CommandBuilder::new(&key.name, None).command(&piece).map_err(unfit)?;
             }
             bytes += (size + elements * element_bytes(key.kind, elements)) as u64;
             match &piece {

@@ -32,21 +32,21 @@ use quorate_api::limits::{
 };
 use quorate_api::reply::ReplyCause;
 use quorate_api::{Args, ErrorCode, Reply, Spec};
-use quorate_engine::{Deferral, Engine, EngineError, Found, View};
+use quorate_engine::{DeferReason, Engine, EngineError, FoundValue, View};
 
-pub use self::figures::{Counters, DatabaseFigures};
+pub use self::figures::{Counters, DatabaseStats};
 pub use self::reads::Read;
-pub use self::versioned::VersionedFigures;
+pub use self::versioned::VersionedStats;
 use crate::context::applying::WriteContext;
 use crate::context::budget::Budget;
-use crate::layout::copies::Copies;
+use crate::layout::copies::CopyArena;
 pub use crate::store::hint::EXPECTED_MAX;
-use crate::system::housekeep::{self, Housekept};
+use crate::system::housekeep::{self, CleanupResult};
 
 use crate::commands;
-use crate::context::counts::Counts;
+use crate::context::counts::CountCache;
 use crate::context::stop::settle;
-use crate::layout::revision::{Moment, revision, revision_after};
+use crate::layout::revision::{EntryStamp, revision, revision_after};
 use crate::layout::system_space;
 use crate::store::Store;
 use crate::store::{chance, once};
@@ -55,7 +55,7 @@ use crate::system::watch::{self, WatchRef};
 /// The log entry that is being applied.
 #[derive(Clone, Copy, Debug)]
 struct OpenEntry {
-    moment: Moment,
+    moment: EntryStamp,
     /// The number of commands applied so far.
     position: u64,
 }
@@ -71,13 +71,13 @@ impl OpenEntry {
 pub struct Keyspace {
     pub(crate) store: Store,
     open: Option<OpenEntry>,
-    copies: Copies,
-    counts: Arc<Counts>,
+    copies: CopyArena,
+    counts: Arc<CountCache>,
     hits: Cell<u64>,
     misses: Cell<u64>,
     /// Varies the random seed, so that RANDOMKEY calls in the same millisecond can differ.
     draws: Cell<u64>,
-    stand_in: dry_run::StandIn,
+    stand_in: dry_run::EmptyEngine,
 }
 
 impl Keyspace {
@@ -97,12 +97,12 @@ impl Keyspace {
         Self {
             store,
             open: None,
-            copies: Copies::default(),
+            copies: CopyArena::default(),
             counts: Arc::default(),
             hits: zero(),
             misses: zero(),
             draws: zero(),
-            stand_in: dry_run::StandIn::default(),
+            stand_in: dry_run::EmptyEngine::default(),
         }
     }
 
@@ -112,14 +112,14 @@ impl Keyspace {
     /// # Panics
     /// If the entry does not directly follow the last applied one, or that one is unfinished.
     /// Continuing would make this replica differ from the others.
-    pub fn begin(&mut self, moment: Moment) {
+    pub fn begin(&mut self, moment: EntryStamp) {
         assert!(self.open.is_none(), "the entry before was not finished");
         let next = self.applied() + 1;
         assert_eq!(moment.index, next, "entries are applied in order and once");
         // A dry run, or an entry that was rolled back, may have left recorded flushes.
         self.store.changes.flushes.clear();
         let timestamp_ms = moment.timestamp_ms.max(self.timestamp_ms());
-        self.open = Some(OpenEntry { moment: Moment { timestamp_ms, ..moment }, position: 0 });
+        self.open = Some(OpenEntry { moment: EntryStamp { timestamp_ms, ..moment }, position: 0 });
     }
 
     /// As [`Keyspace::begin`], but the index may jump ahead. A cluster that is recovered from
@@ -127,11 +127,11 @@ impl Keyspace {
     ///
     /// # Panics
     /// If the index is not above the last applied one, or that entry is unfinished.
-    pub fn begin_beyond(&mut self, moment: Moment) {
+    pub fn begin_beyond(&mut self, moment: EntryStamp) {
         assert!(self.open.is_none(), "the entry before was not finished");
         assert!(moment.index > self.applied(), "indexes never go back");
         let timestamp_ms = moment.timestamp_ms.max(self.timestamp_ms());
-        self.open = Some(OpenEntry { moment: Moment { timestamp_ms, ..moment }, position: 0 });
+        self.open = Some(OpenEntry { moment: EntryStamp { timestamp_ms, ..moment }, position: 0 });
     }
 
     /// Makes it possible to roll back the next entry, and ends its commands with
@@ -245,7 +245,7 @@ impl Keyspace {
             Ok(Reply::Error(error))
                 if error.code == ErrorCode::Oom && self.store.metered().memory_max().is_some() =>
             {
-                Err(self.store.meter().exceed(Deferral::OverMemory))
+                Err(self.store.meter().exceed(DeferReason::OverMemory))
             }
             _ => reply,
         }
@@ -392,8 +392,8 @@ impl Keyspace {
         &mut self,
         expire_max: usize,
         clear_max: usize,
-    ) -> Result<Housekept, EngineError> {
-        let Moment { index, timestamp_ms: now_ms, .. } = self.entry().moment;
+    ) -> Result<CleanupResult, EngineError> {
+        let EntryStamp { index, timestamp_ms: now_ms, .. } = self.entry().moment;
         // Use the entry's first revision, because a full entry has no position left for
         // housekeeping.
         let revision = revision(index, 0);
@@ -447,7 +447,7 @@ impl Keyspace {
     /// The engine failed.
     pub fn system_get(&self, name: &[u8]) -> Result<Option<Bytes>, EngineError> {
         let found = self.store.engine().get(system_space::node_key(name).as_slice())?;
-        Ok(found.map(Found::into_bytes))
+        Ok(found.map(FoundValue::into_bytes))
     }
 
     /// Ends the entry: everything since [`Keyspace::begin`] becomes one atomic batch.
@@ -458,7 +458,7 @@ impl Keyspace {
     /// # Panics
     /// Outside of an entry.
     pub fn finish(&mut self) -> Result<(), EngineError> {
-        let Moment { index, timestamp_ms, .. } = self.entry().moment;
+        let EntryStamp { index, timestamp_ms, .. } = self.entry().moment;
         self.open = None;
         self.store.finish(index, timestamp_ms)
     }

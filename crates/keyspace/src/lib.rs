@@ -3,7 +3,7 @@
 //!
 //! The crate is deterministic. A [`Keyspace`] has no clock, no source of randomness and no I/O
 //! other than its storage engine. Each log entry supplies a timestamp and a random seed
-//! ([`Moment`]), so the result of applying an entry depends only on the state and the entry. A
+//! ([`EntryStamp`]), so the result of applying an entry depends only on the state and the entry. A
 //! rolling digest, stored in a system record, verifies that all replicas compute the same result.
 //!
 //! Start reading at [`keyspace`]. The section "Records" of `docs/internals/format.md` documents
@@ -47,34 +47,34 @@ pub use commands::read_set::{
 };
 pub use context::awaited::{AwaitedKind, BlockedOn};
 pub use context::budget::{Budget, reply_too_large};
-pub use context::patience::Patience;
+pub use context::patience::BlockTimeout;
 pub use generic::scan::{cursor_of_slot, is_before_cursor, slot_of_cursor};
 pub use generic::sort::stored;
-pub use keyspace::VersionedFigures;
+pub use keyspace::VersionedStats;
 pub use keyspace::code::StoredCode;
-pub use keyspace::dry_run::{DryRun, Tried};
-pub use keyspace::frozen::{FetchedRecords, Frozen};
+pub use keyspace::dry_run::{DryRun, DryRunResult};
+pub use keyspace::frozen::{FetchedRecords, FrozenView};
 pub use keyspace::search_indexes::IndexDefinition;
-pub use keyspace::{Counters, DatabaseFigures, Keyspace, Read};
-pub use layout::revision::Moment;
+pub use keyspace::{Counters, DatabaseStats, Keyspace, Read};
+pub use layout::revision::EntryStamp;
 pub use layout::slot::{SLOTS, slot};
 pub use layout::system_space::CLUSTER_FORMAT;
 pub use layout::{reply_codec, reply_size};
 pub use plan::blocking::{Push, awaited_keys, blocked_on, is_sure_push, may_supply, push_of};
-pub use plan::expect::Upcoming;
+pub use plan::expect::UpcomingCommand;
 pub use plan::memory_bound::Sizes;
 pub use plan::repeated::RepeatedRead;
-pub use plan::staging::{Plan, Planned};
+pub use plan::staging::{Plan, PlanResult};
 pub use plan::victims::Victims;
 pub use plan::victims::coldness::COLDNESS_CLASSES;
 pub use quorate_api::glob;
 pub use rdb_file::{RdbError, RdbFile};
-pub use search::{DropStep, Indexing, search_timeout};
+pub use search::{DropStep, IndexingLimits, search_timeout};
 pub use store::changes::{Change, DbKey, Flush, KeyChange};
-pub use store::meter::Spent;
+pub use store::meter::WorkDone;
 pub use store::once::{ONCE_BYTES_MAX, ONCE_RECORDS_MAX, ONCE_WINDOW_MS};
-pub use store::usage::Usage;
-pub use system::housekeep::Housekept;
+pub use store::usage::AccessTable;
+pub use system::housekeep::CleanupResult;
 pub use system::watch::WatchRef;
 pub use system::{functions, scripts};
 pub use versioned::VERSIONED_KEYS;

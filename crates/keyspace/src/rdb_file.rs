@@ -7,10 +7,10 @@ mod tests;
 use std::collections::VecDeque;
 use std::ops::ControlFlow;
 
-use quorate_api::backup::Export;
+use quorate_api::backup::ExportOptions;
 use quorate_api::limits::DATABASES;
-use quorate_engine::{EngineError, Found, View};
-use quorate_rdb::{Fill, Key, Outline, Target, Unsupported, Writer};
+use quorate_engine::{EngineError, FoundValue, View};
+use quorate_rdb::{Key, PieceSize, Target, UnsupportedValue, ValueSummary, Writer};
 
 use crate::keyspace::Keyspace;
 use crate::keyspace::code::StoredCode;
@@ -53,7 +53,7 @@ enum Stage {
 /// A value may need two passes, because the file stores a value's counts before its elements.
 enum Pass {
     Begin,
-    Measure(Outline, Cursor),
+    Measure(ValueSummary, Cursor),
     Write(Cursor),
 }
 
@@ -63,7 +63,7 @@ pub enum RdbError {
     /// The engine has failed.
     State(EngineError),
     /// The target server's format cannot represent a value.
-    NoForm(Unsupported),
+    NoForm(UnsupportedValue),
 }
 
 impl From<EngineError> for RdbError {
@@ -84,7 +84,7 @@ impl Keyspace {
     ///
     /// # Panics
     /// Within an entry.
-    pub fn rdb_file(&self, Export { target, is_functions_only }: Export) -> RdbFile {
+    pub fn rdb_file(&self, ExportOptions { target, is_functions_only }: ExportOptions) -> RdbFile {
         RdbFile {
             view: self.view(),
             databases: self.store.system.databases.get().clone(),
@@ -153,7 +153,7 @@ impl RdbFile {
         let mut writer = Writer::new(if is_for_redis { Target::Redis } else { target });
         writer.aux("ctime", &(self.timestamp_ms / 1000).to_string());
         if self.left_out > 0 {
-            writer.aux(Export::LEFT_OUT, &self.left_out.to_string());
+            writer.aux(ExportOptions::LEFT_OUT, &self.left_out.to_string());
         }
         if self.has_libraries {
             StoredCode(&*self.view).libraries()?.iter().for_each(|code| writer.library(code));
@@ -201,11 +201,11 @@ impl RdbFile {
                     writer.group_part(&part);
                     return Ok(true);
                 }
-                Some(Outline::default())
+                Some(ValueSummary::default())
             }
         };
         self.pass = match outline {
-            None => Pass::Measure(Outline::default(), Cursor::new(self.expired_ms)),
+            None => Pass::Measure(ValueSummary::default(), Cursor::new(self.expired_ms)),
             // The value is completely written, or is a hash whose fields have all expired.
             Some(outline) if outline.is_empty() => {
                 self.keys.pop_front();
@@ -229,7 +229,7 @@ impl RdbFile {
         };
         let physical = self.databases.row(self.db).physical;
         let (from, to) = (space::meta(physical, &from), space::meta(physical, b"").end());
-        let (mut found, mut fill) = (Vec::new(), Fill::default());
+        let (mut found, mut fill) = (Vec::new(), PieceSize::default());
         self.view.visit(from.as_slice(), &to, &mut |key, value| {
             found.push((key.to_vec(), value.to_bytes()));
             fill.add(key.len() + value.len());
@@ -239,7 +239,7 @@ impl RdbFile {
             self.from = Some([space::user_key_of_meta(last)?, &[0]].concat());
         }
         for (key, value) in found {
-            let record = Record::decode(Found::Given(value))?;
+            let record = Record::decode(FoundValue::Given(value))?;
             let key = space::user_key_of_meta(&key)?;
             if !record.expired_at(self.expired_ms) && !self.databases.is_foreign(self.db, key) {
                 self.keys.push_back((key.to_vec(), record));

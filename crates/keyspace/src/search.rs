@@ -28,7 +28,7 @@ use quorate_api::search::Request;
 use quorate_api::{Args, CommandId as Id, Reply};
 
 pub use self::drop_step::DropStep;
-pub use self::indexing::Indexing;
+pub use self::indexing::IndexingLimits;
 pub(crate) use self::indexing::{has_work, update};
 pub use self::query::search_timeout;
 use crate::context::applying::WriteContext;

@@ -20,12 +20,12 @@ mod stream;
 
 use quorate_engine::EngineError;
 
-pub use counts::{Census, CensusReader, DatabaseCensus, KeyCounts};
-pub use export::{Export, Exported, export};
-pub use merge::{Merge, Omitted};
+pub use counts::{CountsReader, DatabaseCounts, GroupCounts, KeyCounts};
+pub use export::{Export, ExportSummary, export};
+pub use merge::{Merge, OmittedData};
 pub use restore::{Restore, work_off};
-pub use sieve::{Sieve, Sifted, TakeSifted};
-pub use stream::{StreamReader, StreamRecord, StreamWriter, TakeRecord};
+pub use sieve::{PartSink, StreamPart, StreamSplitter};
+pub use stream::{RecordSink, StreamReader, StreamRecord, StreamWriter};
 
 /// The magic bytes at the start of a snapshot stream. The last two characters are the version.
 const MAGIC: [u8; 8] = *b"QUORKS01";

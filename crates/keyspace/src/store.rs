@@ -26,7 +26,7 @@ use std::ops::ControlFlow;
 use bytes::Bytes;
 use quorate_api::KeyEvents;
 use quorate_api::key_events::Class;
-use quorate_engine::{Engine, EngineError, Grouping, Reader, Replaced};
+use quorate_engine::{Engine, EngineError, OldRecord, RangeGrouping, Reader};
 
 use self::system_records::SystemRecords;
 use crate::layout::copies::COPY_BYTES_MAX;
@@ -38,8 +38,8 @@ use crate::layout::versioned_state;
 use crate::store::changes::{Change, Changes, KeyChange};
 use crate::store::digest::Digest;
 use crate::store::event::Event;
-use crate::store::long_hash::LongHashes;
-use crate::store::meter::{Meter, Metered};
+use crate::store::long_hash::BlockSumCache;
+use crate::store::meter::{Meter, MeteredEngine};
 
 /// A user key together with the engine key of its record.
 #[derive(Debug)]
@@ -57,7 +57,7 @@ const COPIED_MAX: usize = 1024;
 
 /// What happens to a removed collection's elements.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Elements {
+pub(crate) enum ElementCleanup {
     /// The elements become garbage, which housekeeping clears.
     Drop,
     /// Another record has taken the elements over (RENAME, MOVE).
@@ -66,7 +66,7 @@ pub(crate) enum Elements {
 
 /// The storage engine, together with its decoded system records.
 pub(crate) struct Store {
-    engine: Metered,
+    engine: MeteredEngine,
     savepoint: Option<savepoint::Savepoint>,
     digest: Digest,
     state: State,
@@ -90,7 +90,7 @@ pub(crate) struct Store {
     /// A reusable buffer for the elements of a small collection while it is changed.
     elements: Vec<u8>,
     /// Cached block sums of long strings, so that a small change need not hash the whole string.
-    long_hashes: LongHashes,
+    long_hashes: BlockSumCache,
     /// The recorded changes to keys that have listeners.
     pub(crate) changes: Changes,
     /// The setting `notify-keyspace-events`.
@@ -110,7 +110,7 @@ impl Store {
     /// Loads the system records; an engine without any starts a fresh keyspace.
     pub(crate) fn open(mut engine: Box<dyn Engine>) -> Result<Self, EngineError> {
         if let Some(background) = engine.background_mut() {
-            background.group_keys(Grouping { space: space::SUB })?;
+            background.group_keys(RangeGrouping { space: space::SUB })?;
         }
         let stored = engine.get(system_space::state_key().as_slice())?;
         let fresh = stored.is_none();
@@ -135,12 +135,12 @@ impl Store {
             index_changes: Cell::new(0),
             scratch: Vec::new(),
             elements: Vec::new(),
-            long_hashes: LongHashes::default(),
+            long_hashes: BlockSumCache::default(),
             changes: Changes::default(),
             key_events: KeyEvents::default(),
             told: KeyEvents::default(),
             savepoint: None,
-            engine: Metered::new(engine),
+            engine: MeteredEngine::new(engine),
         };
         store.observe_indexes();
         store.set_key_events(key_events);
@@ -154,7 +154,7 @@ impl Store {
             digest: self.digest,
             state: self.state,
             system: self.system.clone(),
-            long_hashes: LongHashes::default(),
+            long_hashes: BlockSumCache::default(),
             changes: Changes::default(),
             // A dry run must publish no keyspace events.
             key_events: KeyEvents::default(),
@@ -168,7 +168,7 @@ impl Store {
             scratch: Vec::new(),
             elements: Vec::new(),
             savepoint: None,
-            engine: Metered::new(engine),
+            engine: MeteredEngine::new(engine),
         };
         store.observe_indexes();
         store
@@ -249,12 +249,12 @@ impl Store {
     }
 
     /// The engine with its meter.
-    pub(crate) fn metered(&self) -> &Metered {
+    pub(crate) fn metered(&self) -> &MeteredEngine {
         &self.engine
     }
 
     /// The engine with its meter, for setting limits.
-    pub(crate) fn metered_mut(&mut self) -> &mut Metered {
+    pub(crate) fn metered_mut(&mut self) -> &mut MeteredEngine {
         &mut self.engine
     }
 
@@ -316,9 +316,9 @@ impl Store {
         place: &KeyLocation<'_>,
     ) -> Result<Option<RecordSummary>, EngineError> {
         match self.engine.replaced(place.meta.as_slice())? {
-            Replaced::Absent => Ok(None),
-            Replaced::Plain => Ok(Some(RecordSummary::PLAIN)),
-            Replaced::Record(bytes) => RecordSummary::decode(&bytes).map(Some),
+            OldRecord::Absent => Ok(None),
+            OldRecord::Plain => Ok(Some(RecordSummary::PLAIN)),
+            OldRecord::Record(bytes) => RecordSummary::decode(&bytes).map(Some),
         }
     }
 
@@ -441,7 +441,7 @@ impl Store {
         &mut self,
         place: &KeyLocation<'_>,
         old: &RecordSummary,
-        elements: Elements,
+        elements: ElementCleanup,
         tombstone: u64,
     ) -> Result<(), EngineError> {
         self.report_change(place, KeyChange::Removed)?;
@@ -452,7 +452,7 @@ impl Store {
         &mut self,
         place: &KeyLocation<'_>,
         old: &RecordSummary,
-        elements: Elements,
+        elements: ElementCleanup,
         tombstone: Option<u64>,
     ) -> Result<(), EngineError> {
         let index = space::slot(place.physical, slot::position(place.key), place.key);
@@ -462,7 +462,7 @@ impl Store {
         *self.index_changes.get_mut() += 1;
         self.move_expiry(place, old.expire_ms(), None)?;
         self.move_fields_expiry(place, old.fields_expire_ms(), None)?;
-        if let Some(object) = old.object().filter(|_| elements == Elements::Drop) {
+        if let Some(object) = old.object().filter(|_| elements == ElementCleanup::Drop) {
             self.abandon(object)?;
         }
         if let Some(revision) = tombstone {
@@ -483,7 +483,7 @@ impl Store {
         self.expired += 1;
         self.report_change(place, KeyChange::Expired)?;
         self.notify(place.db, place.key, Event::EXPIRED);
-        self.take_away(place, old, Elements::Drop, Some(revision))
+        self.take_away(place, old, ElementCleanup::Drop, Some(revision))
     }
 
     fn move_expiry(

@@ -7,16 +7,16 @@ use std::ops::ControlFlow;
 
 use bytes::Bytes;
 use quorate_api::{Kind, OwnedArgs, Reply, command, double};
-use quorate_engine::{Engine, Found, Reader};
+use quorate_engine::{Engine, FoundValue, Reader};
 
 use crate::context::budget::Budget;
 use crate::keyspace::{Keyspace, Read};
-use crate::layout::index_counts::Tally;
+use crate::layout::index_counts::KeyCount;
 use crate::layout::record::Record;
-use crate::layout::revision::Moment;
+use crate::layout::revision::EntryStamp;
 use crate::layout::{slot, space, system_space};
 use crate::snapshot::{Restore, export};
-use crate::types::dictionary::Spread;
+use crate::types::dictionary::LargeMeta;
 use crate::types::packed;
 use crate::types::sorted_set::fences::FENCES_MAX;
 
@@ -57,7 +57,7 @@ impl TestKeyspace {
     pub(crate) fn entry<T>(&mut self, work: impl FnOnce(&mut Keyspace) -> T) -> T {
         let index = self.keyspace.applied() + 1;
         let seed = index.wrapping_mul(0x9e37_79b9_7f4a_7c15);
-        self.keyspace.begin(Moment { index, timestamp_ms: self.now_ms, seed });
+        self.keyspace.begin(EntryStamp { index, timestamp_ms: self.now_ms, seed });
         let result = work(&mut self.keyspace);
         self.keyspace.finish().expect("the entry is written");
         result
@@ -247,7 +247,7 @@ fn audit_order(engine: &dyn Engine, record: &Record<'_>) {
         assert!(members.is_sorted_by(|one, other| by_score(one, other).is_lt()), "{members:?}");
         return;
     }
-    let set = Spread::decode(record.payload()).unwrap();
+    let set = LargeMeta::decode(record.payload()).unwrap();
     let all = |tag| records(engine, space::sub(set.object, &[tag]).as_slice());
     let members = all(0).into_iter().map(|(key, value)| (score(&value), key[14..].to_vec()));
     let mut members: Vec<_> = members.collect();
@@ -289,7 +289,7 @@ fn audit_order(engine: &dyn Engine, record: &Record<'_>) {
 fn audit_elements(engine: &dyn Engine) {
     let mut spread = BTreeMap::new();
     for value in records(engine, &[space::META]).into_values() {
-        let record = Record::decode(Found::Given(value)).unwrap();
+        let record = Record::decode(FoundValue::Given(value)).unwrap();
         if record.kind() == Kind::Zset {
             audit_order(engine, &record);
         }
@@ -335,16 +335,16 @@ pub(crate) fn audit(keyspace: &Keyspace) {
     let mut databases = crate::layout::database::Databases::decode(&databases).unwrap();
     databases.caches = system_space::caches(engine).unwrap().into();
     let (mut slots, mut expiries) = (BTreeSet::new(), BTreeSet::new());
-    let mut counts: BTreeMap<(u32, bool), Tally> = BTreeMap::new();
+    let mut counts: BTreeMap<(u32, bool), KeyCount> = BTreeMap::new();
     let mut counted = databases.clone();
     let subsets = counted.counts.iter_mut().map(|split| &mut split.counts);
     for subset in subsets.chain(counted.cache_counts.as_deref_mut()) {
-        subset.databases.iter_mut().for_each(|(_, tallies)| tallies.fill(Tally::default()));
+        subset.databases.iter_mut().for_each(|(_, tallies)| tallies.fill(KeyCount::default()));
     }
     for (meta, value) in records(engine, &[space::META]) {
         let physical = u32::from_be_bytes(meta[1..5].try_into().unwrap());
         let key = space::user_key_of_meta(&meta).unwrap();
-        let record = Record::decode(Found::Given(value)).unwrap();
+        let record = Record::decode(FoundValue::Given(value)).unwrap();
         let db = databases.logical(physical);
         let is_foreign = db.is_some_and(|db| databases.is_foreign(db, key));
         let mut count = |indexes: &mut BTreeSet<Vec<u8>>, index: &[u8]| {
@@ -370,7 +370,7 @@ pub(crate) fn audit(keyspace: &Keyspace) {
         (indexed.into_iter().filter(live).collect(), expiries.into_iter().filter(live).collect());
     assert_eq!(indexed, expiries, "the expiry index");
     for (db, row) in databases.rows() {
-        let [Tally { keys, expiring }, foreign] =
+        let [KeyCount { keys, expiring }, foreign] =
             [false, true].map(|it| counts.remove(&(row.physical, it)).unwrap_or_default());
         assert_eq!(databases.foreign_tally(db), foreign, "the foreign keys of database {db}");
         assert_eq!((row.keys, row.expiring), (keys, expiring), "the counts of database {db}");
@@ -382,9 +382,9 @@ pub(crate) fn audit(keyspace: &Keyspace) {
 }
 
 /// A simple random generator; its seed is printed.
-pub(crate) struct Dice(pub(crate) u64);
+pub(crate) struct TestRng(pub(crate) u64);
 
-impl Dice {
+impl TestRng {
     pub(crate) fn roll(&mut self) -> u64 {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mut mixed = self.0;

@@ -29,13 +29,13 @@ pub use self::waiting::VERSIONED_KEYS;
 use self::writer::Writer;
 use crate::context::applying::WriteContext;
 use crate::context::reading::ReadContext;
-use crate::context::stop::{Outcome, Stop};
+use crate::context::stop::{EarlyExit, Outcome};
 use crate::layout::system_space::cluster_format;
 use crate::layout::versioned_state::State;
 
 const FOREIGN: &str = "the versioned keys are in the root";
 
-impl From<Refusal> for Stop {
+impl From<Refusal> for EarlyExit {
     fn from(refusal: Refusal) -> Self {
         Self::Answer(refusal.into())
     }
@@ -81,8 +81,8 @@ pub(crate) fn write(on: &mut WriteContext<'_>, id: Id, args: Args<'_>) -> Option
     let mut writer = Writer::new(on);
     let outcome = command(&mut writer, args);
     Some(match outcome {
-        Err(Stop::Engine(_)) => outcome,
-        _ => writer.finish().map_err(Stop::from).and(outcome),
+        Err(EarlyExit::Engine(_)) => outcome,
+        _ => writer.finish().map_err(EarlyExit::from).and(outcome),
     })
 }
 
@@ -106,7 +106,7 @@ pub(crate) fn read(on: &ReadContext<'_>, id: Id, args: Args<'_>) -> Option<Outco
     if on.databases.has_foreign_versioned() {
         return Some(Ok(Reply::err(FOREIGN)));
     }
-    Some(State::load(on.reader).map_err(Stop::from).and_then(|state| {
+    Some(State::load(on.reader).map_err(EarlyExit::from).and_then(|state| {
         if state.is_importing {
             return Err(Refusal::Importing.into());
         }

@@ -22,12 +22,12 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use quorate_api::Figures;
-use quorate_api::acl::{AclVersion, Roster};
-use quorate_api::api::Administering;
-use quorate_api::api::CatchingUp;
-use quorate_api::backup::{Backing, Export};
+use quorate_api::acl::{AclVersion, SharedUsers};
+use quorate_api::api::AclSyncFuture;
+use quorate_api::api::AdminFuture;
+use quorate_api::backup::{BackupFuture, ExportOptions};
 use quorate_api::error::cause::Cause;
-use quorate_api::tracking::TrackingFigures;
+use quorate_api::tracking::TrackingStats;
 use quorate_api::versioned::watch::WatchStream;
 use quorate_api::{
     AdminReply, AdminRequest, Api, Channels, Consistency, Error, Place, Session, Status,
@@ -49,7 +49,7 @@ use crate::context::start_error::StartError;
 use crate::driver::Driver;
 use crate::driver::admission::{PeerAdmission, add_member};
 use crate::driver::load;
-use crate::driver::open::{self, Opened};
+use crate::driver::open::{self, OpenedDir};
 use crate::node::bootstrap::bootstrap_together;
 use crate::node::joining::{join, seek};
 use crate::node::session::NodeSession;
@@ -118,7 +118,7 @@ impl Node {
 
     fn from_opened(
         env: &Env,
-        opened: Opened,
+        opened: OpenedDir,
         observer: Option<Rc<dyn SimulationObserver>>,
     ) -> Result<Self, StartError> {
         let driver = Rc::new(RefCell::new(open::build(env, opened, observer)?));
@@ -334,15 +334,15 @@ impl Api for Node {
         self.driver.borrow().replica.is_loading()
     }
 
-    fn back_up(&self, consistency: Consistency) -> Backing {
+    fn back_up(&self, consistency: Consistency) -> BackupFuture {
         Box::pin(backup::back_up(self.clone(), consistency, backup::Reader::Client))
     }
 
-    fn back_up_on_schedule(&self) -> Backing {
+    fn back_up_on_schedule(&self) -> BackupFuture {
         Box::pin(backup::back_up(self.clone(), Consistency::Linearizable, backup::Reader::Schedule))
     }
 
-    fn export(&self, export: Export, consistency: Consistency) -> Backing {
+    fn export(&self, export: ExportOptions, consistency: Consistency) -> BackupFuture {
         Box::pin(backup::export(self.clone(), export, consistency))
     }
 
@@ -352,11 +352,11 @@ impl Api for Node {
         }
     }
 
-    fn roster(&self) -> Rc<Roster> {
+    fn roster(&self) -> Rc<SharedUsers> {
         self.driver.borrow().replica.roster()
     }
 
-    fn catch_up(&self) -> CatchingUp {
+    fn catch_up(&self) -> AclSyncFuture {
         let member = self.clone();
         let mut session = self.open();
         // Any linearizable read works as a barrier. REVISIONS does not affect the keyspace hit and
@@ -381,7 +381,7 @@ impl Api for Node {
         Topology::of(&self.status())
     }
 
-    fn running_function(&self) -> Option<quorate_api::functions::Running> {
+    fn running_function(&self) -> Option<quorate_api::functions::RunningFunction> {
         self.driver.borrow().replica.running_function()
     }
 
@@ -394,7 +394,7 @@ impl Api for Node {
         Rc::new(NodeChannels { driver: Rc::clone(&self.driver), hub })
     }
 
-    fn tracking(&self) -> TrackingFigures {
+    fn tracking(&self) -> TrackingStats {
         self.driver.borrow().tracking.figures()
     }
 
@@ -410,7 +410,7 @@ impl Api for Node {
         Ok(Box::new(NodeStream::open(&self.driver, acl_version)?))
     }
 
-    fn administer(&self, request: AdminRequest) -> Administering {
+    fn administer(&self, request: AdminRequest) -> AdminFuture {
         let node = self.clone();
         Box::pin(async move {
             match request {

@@ -4,17 +4,17 @@
 use std::io::{self, Read, Write};
 use std::path::Path;
 
-use quorate_api::backup::{Export, Target};
+use quorate_api::backup::{ExportOptions, Target};
 use quorate_api::shards::{Ownership, ShardId, Slots, Split};
 pub use quorate_consensus::log::LogEntry;
 #[doc(hidden)]
 pub use quorate_consensus::planted;
 use quorate_engine::{EngineError, EngineKind};
-use quorate_keyspace::snapshot::{Restore, Sifted};
+use quorate_keyspace::snapshot::{Restore, StreamPart};
 use quorate_keyspace::{Keyspace, RdbError};
 use quorate_node::FORMATS;
 pub use quorate_node::backup::EntryReader;
-use quorate_node::backup::{Unpacker, write_backup};
+use quorate_node::backup::{BlockReader, write_backup};
 pub use quorate_node::directory::logged;
 use quorate_node::directory::{ApplyError, StateMachine, factory_of};
 use quorate_node::shards::{ShardSplitPhase, cluster_of_shard};
@@ -46,7 +46,7 @@ impl Replay {
     /// # Errors
     /// [`RestoreError::Backup`], or [`RestoreError::Failed`] if that directory fails.
     pub fn load(
-        unpacker: &mut Unpacker<'_>,
+        unpacker: &mut BlockReader<'_>,
         engine_dir: Option<&Path>,
         progress: Progress<'_>,
     ) -> Result<Self, RestoreError> {
@@ -175,7 +175,7 @@ impl Replay {
     /// The engine or `out` failed.
     pub fn write_rdb(&self, out: &mut dyn Write) -> io::Result<u64> {
         // Only Valkey's RDB format can represent every value.
-        let export = Export { target: Target::Valkey, is_functions_only: false };
+        let export = ExportOptions { target: Target::Valkey, is_functions_only: false };
         let mut file = self.keyspace().rdb_file(export);
         if self.shard() != ShardId::ROOT {
             file = file.without_libraries();
@@ -196,10 +196,10 @@ impl Replay {
 /// # Errors
 /// [`RestoreError::Backup`].
 pub fn digests_of_backup(input: &mut dyn Read) -> Result<Vec<u64>, RestoreError> {
-    let (mut unpacker, mut digests) = (Unpacker::new(input)?, Vec::new());
+    let (mut unpacker, mut digests) = (BlockReader::new(input)?, Vec::new());
     loop {
         sift(&mut unpacker, &mut |_| (), &mut |sifted| {
-            if let Sifted::System(keyspace) = sifted {
+            if let StreamPart::System(keyspace) = sifted {
                 digests.push(keyspace.digest());
             }
             Ok(())

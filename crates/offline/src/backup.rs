@@ -14,17 +14,19 @@ use std::io::Read;
 use std::ops::ControlFlow;
 use std::path::Path;
 
-use quorate_api::backup::archive::Point;
+use quorate_api::backup::archive::RecoveryPoint;
 use quorate_api::shards::{ShardId, ShardMap};
 pub use quorate_consensus::peers::ClusterId;
-use quorate_consensus::planted::{self, Planted};
+use quorate_consensus::planted::{self, PlantedBug};
 use quorate_consensus::{Index, MembershipConfig, NodeId, SnapshotMetadata, Term};
 use quorate_engine::{EngineError, Reader as _};
 use quorate_env::Env;
 use quorate_keyspace::Keyspace;
-pub use quorate_keyspace::snapshot::{DatabaseCensus, KeyCounts};
-use quorate_keyspace::snapshot::{RestoreError as Stream, Sieve, Sifted, StreamWriter, TakeSifted};
-pub use quorate_node::backup::{BackupError, Contents, Header, Part, START_BYTES, Unpacker};
+pub use quorate_keyspace::snapshot::{DatabaseCounts, KeyCounts};
+use quorate_keyspace::snapshot::{
+    PartSink, RestoreError as Stream, StreamPart, StreamSplitter, StreamWriter,
+};
+pub use quorate_node::backup::{BackupError, BlockReader, Contents, Header, Part, START_BYTES};
 use quorate_node::directory::{ApplyError, Member, StateMachine, clear_away, clear_engine};
 use quorate_node::identity::{self, Identity};
 pub use quorate_node::shards::cluster_of_shard;
@@ -146,14 +148,14 @@ pub(crate) fn told(error: Stream) -> RestoreError {
 
 /// Reads and verifies one part of a backup, and passes its contents to `take`.
 pub(crate) fn sift(
-    unpacker: &mut Unpacker<'_>,
+    unpacker: &mut BlockReader<'_>,
     progress: Progress<'_>,
-    take: TakeSifted<'_>,
+    take: PartSink<'_>,
 ) -> Result<Verified, RestoreError> {
     let header = unpacker.header();
     let (mut keys, mut versioned_keys, mut revision) = (0, 0, 0);
-    let mut checked = |sifted: Sifted<'_>| {
-        if let Sifted::System(keyspace) = &sifted {
+    let mut checked = |sifted: StreamPart<'_>| {
+        if let StreamPart::System(keyspace) = &sifted {
             if keyspace.applied() != header.index.0
                 || keyspace.timestamp_ms() != header.timestamp_ms
             {
@@ -165,7 +167,7 @@ pub(crate) fn sift(
         }
         take(sifted)
     };
-    let mut sieve = Sieve::default();
+    let mut sieve = StreamSplitter::default();
     while let Some(raw) = unpacker.block()? {
         sieve.feed(&raw, &mut checked).map_err(told)?;
         progress(unpacker.file_bytes());
@@ -189,7 +191,7 @@ pub(crate) fn sift(
 /// # Errors
 /// [`BackupError`].
 pub fn header(input: &mut dyn Read) -> Result<Header, BackupError> {
-    Ok(Unpacker::new(input)?.header())
+    Ok(BlockReader::new(input)?.header())
 }
 
 /// Reads a whole backup and verifies its checksums. Needs little memory for a backup of any size.
@@ -197,7 +199,7 @@ pub fn header(input: &mut dyn Read) -> Result<Header, BackupError> {
 /// # Errors
 /// [`BackupError`].
 pub fn check(input: &mut dyn Read) -> Result<Checked, BackupError> {
-    let mut unpacker = Unpacker::new(input)?;
+    let mut unpacker = BlockReader::new(input)?;
     while unpacker.next_shard()? {}
     let (file_bytes, raw_bytes) = (unpacker.file_bytes(), unpacker.raw_bytes());
     let contents = unpacker.contents();
@@ -210,13 +212,13 @@ pub fn check(input: &mut dyn Read) -> Result<Checked, BackupError> {
 /// # Errors
 /// [`RestoreError::Backup`].
 pub fn verify(input: &mut dyn Read, progress: Progress<'_>) -> Result<Verified, RestoreError> {
-    let mut unpacker = Unpacker::new(input)?;
+    let mut unpacker = BlockReader::new(input)?;
     let map = unpacker.contents().map.clone();
-    let mut check = |unpacker: &mut Unpacker<'_>| {
+    let mut check = |unpacker: &mut BlockReader<'_>| {
         let shard = unpacker.shard();
         sift(unpacker, progress, &mut |sifted| match sifted {
-            Sifted::System(keyspace) => admitted(*keyspace, shard, &map).map(drop),
-            Sifted::Record(..) => Ok(()),
+            StreamPart::System(keyspace) => admitted(*keyspace, shard, &map).map(drop),
+            StreamPart::Record(..) => Ok(()),
         })
     };
     let mut verified = check(&mut unpacker)?;
@@ -254,9 +256,13 @@ struct StateConverter<'a> {
 }
 
 impl StateConverter<'_> {
-    fn take(&mut self, sifted: Sifted<'_>, begin: (Index, NodeId, &Member)) -> Result<(), Stream> {
+    fn take(
+        &mut self,
+        sifted: StreamPart<'_>,
+        begin: (Index, NodeId, &Member),
+    ) -> Result<(), Stream> {
         match sifted {
-            Sifted::System(keyspace) => {
+            StreamPart::System(keyspace) => {
                 let (index, node, member) = begin;
                 let mut machine = admitted(*keyspace, self.shard, self.map)?;
                 match self.map.owner(self.shard) {
@@ -270,7 +276,7 @@ impl StateConverter<'_> {
                     ControlFlow::Continue(())
                 })?;
             }
-            Sifted::Record(key, value) => self.stream.record(key, value, &mut self.piece),
+            StreamPart::Record(key, value) => self.stream.record(key, value, &mut self.piece),
         }
         if self.piece.len() >= PIECE_BYTES {
             self.state.write(&self.piece)?;
@@ -307,7 +313,7 @@ pub async fn restore(
     config: &Config,
     progress: Progress<'_>,
 ) -> Result<Restored, RestoreError> {
-    restore_beyond(env, input, config, Point::default(), progress).await
+    restore_beyond(env, input, config, RecoveryPoint::default(), progress).await
 }
 
 /// Like [`restore`], for an old cluster that is known to have continued up to `end`. The old
@@ -319,7 +325,7 @@ pub async fn restore_beyond(
     env: &Env,
     input: &mut dyn Read,
     config: &Config,
-    end: Point,
+    end: RecoveryPoint,
     progress: Progress<'_>,
 ) -> Result<Restored, RestoreError> {
     restore_with(env, input, config, (end, Shards::Keep), progress).await
@@ -334,13 +340,13 @@ pub async fn restore_with(
     env: &Env,
     input: &mut dyn Read,
     config: &Config,
-    (end, shards): (Point, Shards),
+    (end, shards): (RecoveryPoint, Shards),
     progress: Progress<'_>,
 ) -> Result<Restored, RestoreError> {
     let dir = &config.data_dir;
     check_place(env, dir)?;
-    let mut unpacker = Unpacker::new(input)?;
-    let end = if planted::is(Planted::JumpFromTarget) { Point::default() } else { end };
+    let mut unpacker = BlockReader::new(input)?;
+    let end = if planted::is(PlantedBug::JumpFromTarget) { RecoveryPoint::default() } else { end };
     let last = unpacker.contents().groups().fold(end.index, |last, (_, it)| last.max(it.index));
     if last >= INDEX_END - 2 * JUMP {
         return Err(failed(format!(
@@ -348,7 +354,7 @@ pub async fn restore_with(
              revision numbers"
         )));
     }
-    let first = Point { index: last + JUMP, at_ms: env.clock.wall_ms().max(end.at_ms) };
+    let first = RecoveryPoint { index: last + JUMP, at_ms: env.clock.wall_ms().max(end.at_ms) };
     let (identity, lock) =
         identity::open(&*env.disk, &*env.rng, dir, &config.id, config.cellar.kind())?;
     if identity.node.0 != 0 || identity.cluster.0 != 0 {
@@ -364,9 +370,9 @@ pub async fn restore_with(
 /// `first`.
 async fn restore_as(
     env: &Env,
-    unpacker: &mut Unpacker<'_>,
+    unpacker: &mut BlockReader<'_>,
     config: &Config,
-    (identity, first, shards): (Identity, Point, Shards),
+    (identity, first, shards): (Identity, RecoveryPoint, Shards),
     progress: Progress<'_>,
 ) -> Result<Restored, RestoreError> {
     let (dir, map) = (&config.data_dir, unpacker.contents().map.clone());
@@ -421,7 +427,7 @@ fn empty_shard(
 struct NewGroups<'a> {
     env: &'a Env,
     identity: &'a Identity,
-    first: Point,
+    first: RecoveryPoint,
     map: &'a ShardMap,
 }
 
@@ -432,7 +438,7 @@ impl NewGroups<'_> {
     }
 
     /// Returns the first term of the group whose part `unpacker` is at.
-    fn term_after(unpacker: &Unpacker<'_>) -> Term {
+    fn term_after(unpacker: &BlockReader<'_>) -> Term {
         Term(unpacker.header().term.0 + 1)
     }
 
@@ -440,7 +446,7 @@ impl NewGroups<'_> {
     /// `config`.
     async fn write(
         &self,
-        unpacker: &mut Unpacker<'_>,
+        unpacker: &mut BlockReader<'_>,
         config: &Config,
         progress: Progress<'_>,
     ) -> Result<Verified, RestoreError> {

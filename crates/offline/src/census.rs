@@ -3,8 +3,8 @@
 use std::io::Read;
 
 use quorate_api::namespace::{NamespaceId, Namespaces};
-use quorate_keyspace::snapshot::{CensusReader, DatabaseCensus, KeyCounts};
-use quorate_node::backup::{BackupError, Contents, Unpacker};
+use quorate_keyspace::snapshot::{CountsReader, DatabaseCounts, KeyCounts};
+use quorate_node::backup::{BackupError, BlockReader, Contents};
 
 /// The record of the databases ends within this many bytes of a group's snapshot stream.
 const COUNTED_BYTES_MIN: u64 = 4096;
@@ -31,7 +31,7 @@ pub struct ShardCensus {
     /// The number of keys in all databases, including cache keys.
     pub keys: u64,
     /// Each logical database, starting with database 0. Empty if the databases are unknown.
-    pub databases: Vec<DatabaseCensus>,
+    pub databases: Vec<DatabaseCounts>,
 }
 
 impl Census {
@@ -51,7 +51,7 @@ impl Census {
 /// # Errors
 /// [`BackupError`].
 pub fn key_counts(input: &mut dyn Read) -> Result<KeyCounts, BackupError> {
-    let mut unpacker = Unpacker::new(input)?;
+    let mut unpacker = BlockReader::new(input)?;
     let Contents { shards, versioned_keys, .. } = unpacker.contents();
     match shards.iter().map(|part| part.keys).reduce(u64::saturating_add) {
         Some(keys) => Ok(KeyCounts { keys, versioned_keys: Some(*versioned_keys) }),
@@ -68,7 +68,7 @@ pub fn key_counts(input: &mut dyn Read) -> Result<KeyCounts, BackupError> {
 /// # Errors
 /// [`BackupError`].
 pub fn census(input: &mut dyn Read) -> Result<Census, BackupError> {
-    let mut unpacker = Unpacker::new(input)?;
+    let mut unpacker = BlockReader::new(input)?;
     let Contents { shards: parts, versioned_keys, map, census, .. } = unpacker.contents().clone();
     if parts.is_empty() {
         let group = read_part(&mut unpacker, READ_BYTES_MAX)?.census();
@@ -89,7 +89,7 @@ pub fn census(input: &mut dyn Read) -> Result<Census, BackupError> {
 }
 
 /// Reads the databases of the shards whose parts start within [`READ_BYTES_MAX`].
-fn read_shards(unpacker: &mut Unpacker<'_>) -> Result<Vec<Vec<DatabaseCensus>>, BackupError> {
+fn read_shards(unpacker: &mut BlockReader<'_>) -> Result<Vec<Vec<DatabaseCounts>>, BackupError> {
     let mut shards = Vec::new();
     while shards.len() < unpacker.contents().shards.len() {
         while unpacker.block()?.is_some() {
@@ -106,10 +106,10 @@ fn read_shards(unpacker: &mut Unpacker<'_>) -> Result<Vec<Vec<DatabaseCensus>>, 
 /// Reads the current part at least up to the record of the databases, and then until the census is
 /// complete or `file_bytes_max` bytes of the file have been read.
 fn read_part(
-    unpacker: &mut Unpacker<'_>,
+    unpacker: &mut BlockReader<'_>,
     file_bytes_max: u64,
-) -> Result<CensusReader, BackupError> {
-    let mut reader = CensusReader::default();
+) -> Result<CountsReader, BackupError> {
+    let mut reader = CountsReader::default();
     // The first block contains only the stream's header. The second is either full or the last.
     let counted_at = unpacker.raw_bytes() + COUNTED_BYTES_MIN;
     while !reader.is_complete()

@@ -4,7 +4,7 @@ use std::future::poll_fn;
 use std::path::Path;
 
 use quorate_consensus::log::{HardState, Log, LogBatch, LogConfig};
-use quorate_consensus::{NodeId, ReplicaResourceShare, SnapshotMetadata};
+use quorate_consensus::{NodeId, ResourceShare, SnapshotMetadata};
 use quorate_env::Env;
 use quorate_node::directory::GROUP;
 
@@ -19,8 +19,7 @@ pub(crate) async fn write(
     mark: &SnapshotMetadata,
     shards: u16,
 ) -> Result<(), String> {
-    let config =
-        LogConfig { share: ReplicaResourceShare::with_shards(shards), ..LogConfig::default() };
+    let config = LogConfig { share: ResourceShare::with_shards(shards), ..LogConfig::default() };
     let (mut log, _) = Log::open(env, dir, config).map_err(|error| error.to_string())?;
     let batch = LogBatch {
         group: GROUP,

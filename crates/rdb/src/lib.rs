@@ -28,9 +28,10 @@ mod write;
 pub use error::{Cause, Error};
 pub use format::Version;
 pub use piece::{
-    Consumer, Counters, Entry, Field, Fill, Group, Id, Key, Kind, Pending, Piece, Quoted,
+    Consumer, Entry, Field, Group, Id, Key, Kind, PendingEntry, Piece, PieceSize, Quoted,
+    StreamMeta,
 };
 pub use quorate_api::backup::Target;
 pub use read::{Dump, Item, Reader};
-pub use rebuild::Rebuild;
-pub use write::{GroupPart, Joiner, Outline, Unsupported, Writer, dump};
+pub use rebuild::CommandBuilder;
+pub use write::{GroupPart, Joiner, UnsupportedValue, ValueSummary, Writer, dump};

@@ -48,8 +48,8 @@ pub struct Key {
     pub kind: Kind,
 }
 
-/// A bounded chunk of a value. A piece is never empty, and a reader ends it when its [`Fill`] is
-/// full.
+/// A bounded chunk of a value. A piece is never empty, and a reader ends it when its [`PieceSize`]
+/// is full.
 ///
 /// A stream has any number of `Entries`, then `Counters`, then its groups.
 #[derive(Clone, Debug, PartialEq)]
@@ -67,7 +67,7 @@ pub enum Piece {
     /// The next entries of a stream.
     Entries(Vec<Entry>),
     /// A stream's metadata.
-    Counters(Counters),
+    Counters(StreamMeta),
     /// A consumer group. A large group spans consecutive pieces, and the last consumer of one piece
     /// may continue in the next.
     Group(Group),
@@ -135,7 +135,7 @@ impl Entry {
 
 /// The stream metadata that XSETID sets.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Counters {
+pub struct StreamMeta {
     /// The last generated ID.
     pub last: Id,
     /// The highest ID that was deleted.
@@ -167,12 +167,12 @@ pub struct Consumer {
     /// The time at which the consumer last received an entry, in Unix milliseconds.
     pub active_ms: Option<u64>,
     /// The consumer's unacknowledged entries, which may have been deleted from the stream.
-    pub pending: Vec<Pending>,
+    pub pending: Vec<PendingEntry>,
 }
 
 /// An entry that was delivered and not acknowledged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Pending {
+pub struct PendingEntry {
     /// The entry's ID.
     pub id: Id,
     /// The time of the last delivery, in Unix milliseconds.
@@ -234,12 +234,12 @@ impl Piece {
 
 /// Tracks the size of a piece that is being built. Applying a full piece takes about a millisecond.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Fill {
+pub struct PieceSize {
     elements: usize,
     bytes: usize,
 }
 
-impl Fill {
+impl PieceSize {
     /// The maximum number of elements in a piece.
     pub const ELEMENTS_MAX: usize = 1024;
     const BYTES_MAX: usize = 256 * 1024;

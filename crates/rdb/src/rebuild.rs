@@ -9,13 +9,13 @@ use crate::words;
 
 /// Translates the pieces of one value. The first command replaces whatever the key holds.
 #[derive(Debug)]
-pub struct Rebuild<'a> {
+pub struct CommandBuilder<'a> {
     key: &'a [u8],
     deadline_ms: Option<u64>,
     has_begun: bool,
 }
 
-impl<'a> Rebuild<'a> {
+impl<'a> CommandBuilder<'a> {
     /// Creates a translator that replaces `key`, which expires at `deadline_ms`.
     #[must_use]
     pub fn new(key: &'a [u8], deadline_ms: Option<u64>) -> Self {

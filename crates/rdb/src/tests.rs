@@ -5,7 +5,7 @@ mod dumps;
 mod files;
 mod mutations;
 
-use crate::{Consumer, Counters, Entry, Field, Group, Id, Pending, Piece};
+use crate::{Consumer, Entry, Field, Group, Id, PendingEntry, Piece, StreamMeta};
 
 fn words(words: &[&str]) -> Vec<Vec<u8>> {
     words.iter().map(|word| word.as_bytes().to_vec()).collect()
@@ -32,11 +32,11 @@ fn stream(count: u64) -> Vec<Piece> {
     let ids = || (1..=count).map(|ms| id(ms, ms % 3));
     let fields = |id: Id| words(&[if id.seq == 0 { "other" } else { "f" }, &id.to_string()]);
     let last = ids().next_back().unwrap_or_default();
-    let pending = ids().map(|id| Pending { id, delivered_ms: 70 + id.ms, count: 2 }).collect();
+    let pending = ids().map(|id| PendingEntry { id, delivered_ms: 70 + id.ms, count: 2 }).collect();
     let consumer = Consumer { name: b"c".into(), seen_ms: 9, active_ms: Some(9), pending };
     vec![
         Piece::Entries(ids().map(|id| Entry { id, fields: fields(id) }).collect()),
-        Piece::Counters(Counters { last, deleted: id(0, 7), added: count + 1 }),
+        Piece::Counters(StreamMeta { last, deleted: id(0, 7), added: count + 1 }),
         Piece::Group(Group { name: b"g".into(), last, read: None, consumers: vec![consumer] }),
     ]
 }

@@ -19,7 +19,7 @@
 use quorate_api::stream_fields;
 
 use crate::format::{UNKNOWN, known};
-use crate::piece::{Consumer, Counters, Entry, Group, Id, Pending, Piece};
+use crate::piece::{Consumer, Entry, Group, Id, PendingEntry, Piece, StreamMeta};
 
 const ENTRY: u8 = 0;
 const GROUP: u8 = 1;
@@ -48,7 +48,7 @@ pub fn of(pieces: &[Piece], put: &mut dyn FnMut(&[u8])) {
     put(kind.as_bytes());
     if kind == "stream" {
         let counters = pieces.iter().find_map(|piece| match piece {
-            Piece::Counters(Counters { last, deleted, added }) => {
+            Piece::Counters(StreamMeta { last, deleted, added }) => {
                 Some([&last.to_bytes()[..], &deleted.to_bytes(), &added.to_be_bytes()].concat())
             }
             _ => None,
@@ -93,7 +93,7 @@ fn of_consumer(consumer: &Consumer, put: &mut dyn FnMut(&[u8])) {
     let [seen, active] =
         [consumer.seen_ms, consumer.active_ms.unwrap_or(UNKNOWN)].map(u64::to_be_bytes);
     put(&[&[CONSUMER][..], &seen, &active, &consumer.name].concat());
-    for Pending { id, delivered_ms, count } in &consumer.pending {
+    for PendingEntry { id, delivered_ms, count } in &consumer.pending {
         let [delivered, count] = [*delivered_ms, *count].map(u64::to_be_bytes);
         put(&[&[PENDING][..], &id.to_bytes(), &delivered, &count].concat());
     }
@@ -109,7 +109,7 @@ pub fn document(word: &[u8]) -> Option<Piece> {
 /// Decodes a whole stream from its command arguments. Returns `None` if they are malformed.
 pub fn stream(words: &mut dyn Iterator<Item = &[u8]>) -> Option<Vec<Piece>> {
     let first = &mut words.next()?;
-    let counters = Counters { last: id(first)?, deleted: id(first)?, added: number(first)? };
+    let counters = StreamMeta { last: id(first)?, deleted: id(first)?, added: number(first)? };
     let (mut entries, mut groups) = (Vec::new(), Vec::<Group>::new());
     for mut word in words {
         let word = &mut word;
@@ -130,8 +130,11 @@ pub fn stream(words: &mut dyn Iterator<Item = &[u8]>) -> Option<Vec<Piece>> {
                 groups.last_mut()?.consumers.push(Consumer { name, seen_ms, active_ms, pending });
             }
             PENDING => {
-                let one =
-                    Pending { id: id(word)?, delivered_ms: number(word)?, count: number(word)? };
+                let one = PendingEntry {
+                    id: id(word)?,
+                    delivered_ms: number(word)?,
+                    count: number(word)?,
+                };
                 groups.last_mut()?.consumers.last_mut()?.pending.push(one);
             }
             _ => return None,

@@ -12,7 +12,7 @@ use quorate_api::backup::Target;
 pub use file::Writer;
 pub use joiner::Joiner;
 pub use stream::GroupPart;
-pub use value::Outline;
+pub use value::ValueSummary;
 
 use self::value::Encoder;
 use crate::crc;
@@ -22,7 +22,7 @@ use crate::piece::{Piece, Quoted};
 /// The error for a key whose value the RDB format of the [`Target`] cannot represent.
 #[derive(Debug, thiserror::Error)]
 #[error("key {} of database {db} has {what}", Quoted(name))]
-pub struct Unsupported {
+pub struct UnsupportedValue {
     db: u64,
     name: Vec<u8>,
     what: &'static str,
@@ -32,11 +32,11 @@ pub struct Unsupported {
 /// encoding.
 #[must_use]
 pub fn dump(pieces: &[Piece]) -> Vec<u8> {
-    let mut outline = Outline::default();
-    pieces.iter().for_each(|piece| outline.add(piece));
+    let mut value_summary = ValueSummary::default();
+    pieces.iter().for_each(|piece| value_summary.add(piece));
     let target =
-        if outline.lacks_form(Target::Any).is_some() { Target::Redis } else { Target::Any };
-    let mut encoder = Encoder::new(outline, target);
+        if value_summary.lacks_form(Target::Any).is_some() { Target::Redis } else { Target::Any };
+    let mut encoder = Encoder::new(value_summary, target);
     let mut out = vec![encoder.form()];
     let version = match encoder.form() {
         form::ZSET | form::MODULE => 8,

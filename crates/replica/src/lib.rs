@@ -19,16 +19,16 @@ mod storage;
 
 mod replica;
 
-pub use commands::cross_slot::{CrossSlotHistory, ObservedCrossSlotCommand};
+pub use commands::cross_slot::{CrossSlotCommand, CrossSlotHistory};
 pub use context::effects::FatalError;
 pub use context::jobs::{JobRunner, OpaqueJobResult};
 pub use context::lanes::WorkerThreads;
 pub use context::links::{FramePayloadWriter, Transport};
 pub use context::listeners::{PubSubQueryFn, SubscriberCounts};
 pub use context::local::ReplicaContext;
-pub use context::memory_share::scale::ByteTotalContribution;
+pub use context::memory_share::scale::ByteShare;
 pub use context::memory_share::{NodeMemoryUsage, NodeUsageCounters};
-pub use context::session::SharedSessionState;
+pub use context::session::SharedSession;
 pub use context::settings::Settings;
 pub use context::timestamp::PeerClockAgreement;
 pub use context::{disk_state, effects, observer, turn};
@@ -38,9 +38,9 @@ pub use encoding::{
 pub use replica::beginning::fit_log;
 pub use replica::divergence;
 pub use replica::follow::BlockingStreamRead;
-pub use replica::timings::CommitApplyHistograms;
+pub use replica::timings::EntryLatencies;
 pub use replica::{Replica, ReplicaInit};
-pub use state::catalog::ReplicatedGroupMetadata;
+pub use state::catalog::Catalog;
 pub use state::error::ApplyError;
 pub use state::machine::{ClusterState, StateMachine};
 pub use storage::snapshots;

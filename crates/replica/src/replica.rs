@@ -33,7 +33,7 @@ use std::collections::BTreeMap;
 use std::ops::Deref;
 use std::rc::Rc;
 
-use quorate_api::functions::Running;
+use quorate_api::functions::RunningFunction;
 use quorate_api::{Args, Error, Spec};
 use quorate_consensus::log::HardState;
 use quorate_consensus::peers::ClusterId;
@@ -42,7 +42,7 @@ use quorate_consensus::{
     GroupId, GroupOutput, Index, NodeId, Pace, PossiblyLostEntry, SharedLog, SnapshotMetadata,
 };
 use quorate_env::Env;
-use quorate_keyspace::Spent;
+use quorate_keyspace::WorkDone;
 
 use crate::commands::apply::queue::ApplyQueue;
 use crate::commands::propose::free_space::DataLimitTracker;
@@ -51,11 +51,11 @@ use crate::commands::scripts::ScriptRuntime;
 use crate::commands::tickets::clients::BlockedClients;
 use crate::commands::users::AclChangeTracker;
 use crate::commands::write::batch::PendingWrites;
-use crate::commands::write::cleaning::{BackgroundWorkBudget, ExpiryCleanupScheduler};
-use crate::commands::write::eviction::EvictionCoordinator;
-use crate::commands::write::staging::MultiStepWriteQueue;
+use crate::commands::write::cleaning::{BackgroundBudget, CleanupScheduler};
+use crate::commands::write::eviction::Evictor;
+use crate::commands::write::staging::StagingQueue;
 use crate::context::admission::AdmissionControl;
-use crate::context::availability::ServingReadinessState;
+use crate::context::availability::Availability;
 use crate::context::disk_share::{DiskSpaceAllocator, DiskUsage};
 use crate::context::divergence::{DivergenceDetector, DivergenceVerdict};
 use crate::context::effects::NodeEffectQueue;
@@ -63,17 +63,17 @@ use crate::context::jobs::JobRunner;
 use crate::context::lanes::WorkerThreads;
 use crate::context::links::PeerLinks;
 use crate::context::listeners::SubscriberCounts;
-use crate::context::local::{MemberRemovalProgress, ReplicaContext};
-use crate::context::memory_share::RedisOrVersionedKeyPresence;
+use crate::context::local::{RemovalProgress, ReplicaContext};
+use crate::context::memory_share::StoredKeyKinds;
 use crate::context::relay::Relay;
 use crate::context::service::ServiceState;
 use crate::context::service::outage::OutageClock;
 use crate::context::settings::Settings;
 use crate::context::timestamp::TimestampClock;
 use crate::replica::role::Role;
-use crate::replica::timings::CommitApplyHistograms;
+use crate::replica::timings::EntryLatencies;
 use crate::state::machine::StateMachine;
-use crate::storage::defragmentation::DefragmentationScheduler;
+use crate::storage::defragmentation::DefragScheduler;
 use crate::storage::scrub::Scrubber;
 use crate::storage::snapshots::PersistenceMode;
 use crate::storage::snapshots::catching_up::CatchUpTracker;
@@ -90,13 +90,13 @@ pub struct Replica {
     pub(crate) reads: ReadQueues,
     pub(crate) apply_queue: ApplyQueue,
     pub(crate) scripts: ScriptRuntime,
-    pub(crate) staging: MultiStepWriteQueue,
+    pub(crate) staging: StagingQueue,
     pub(crate) blocked: BlockedClients,
-    pub(crate) cleanup: ExpiryCleanupScheduler,
-    pub(crate) freeing: BackgroundWorkBudget,
-    pub(crate) defragmentation: DefragmentationScheduler,
+    pub(crate) cleanup: CleanupScheduler,
+    pub(crate) freeing: BackgroundBudget,
+    pub(crate) defragmentation: DefragScheduler,
     pub(crate) limit: DataLimitTracker,
-    pub(crate) eviction: EvictionCoordinator,
+    pub(crate) eviction: Evictor,
     pub(crate) durability: PersistenceMode,
     pub(crate) sender: SnapshotSender,
     pub(crate) receiver: SnapshotReceiver,
@@ -104,7 +104,7 @@ pub struct Replica {
     pub(crate) scrub: Scrubber,
     pub(crate) users: AclChangeTracker,
     pub(crate) divergence: DivergenceDetector,
-    pub(crate) timings: CommitApplyHistograms,
+    pub(crate) timings: EntryLatencies,
     /// The output of Raft that the replica has not processed yet.
     pub(crate) out: GroupOutput,
     /// The last log index at startup. Entries up to this index may have been applied before the
@@ -201,20 +201,20 @@ impl Replica {
             forks_into: None,
             knows_clocks: false,
             counted_for_parent: quorate_keyspace::Counters::default(),
-            leavers: MemberRemovalProgress::default(),
+            removal_progress: RemovalProgress::default(),
             memory_limit: 0,
             memory_reserve: 0,
             views_bytes_max: 0,
             memory_share: None,
-            key_kinds: RedisOrVersionedKeyPresence::default(),
+            key_kinds: StoredKeyKinds::default(),
             disk_share: DiskSpaceAllocator::new(start.volume, engine.stats().disk_bytes, now),
             log,
             group: None,
             machine,
-            spent_before_swap: Spent::default(),
+            spent_before_swap: WorkDone::default(),
             timestamp: TimestampClock::default(),
             timestamp_wanted_ms: 0,
-            availability: ServingReadinessState::new(start.waits_for, now),
+            availability: Availability::new(start.waits_for, now),
             service: ServiceState::Delayed,
             outage: OutageClock::default(),
             links: PeerLinks::new(id),
@@ -234,14 +234,14 @@ impl Replica {
             reads: ReadQueues::default(),
             apply_queue: ApplyQueue::new(local.settings.share),
             scripts: ScriptRuntime::default(),
-            staging: MultiStepWriteQueue::default(),
+            staging: StagingQueue::default(),
             blocked: BlockedClients::new(&local.settings.buffers),
 
-            cleanup: ExpiryCleanupScheduler::new(local.keyspace().may_be_cold()),
-            freeing: BackgroundWorkBudget::for_freeing(),
-            defragmentation: DefragmentationScheduler::default(),
+            cleanup: CleanupScheduler::new(local.keyspace().may_be_cold()),
+            freeing: BackgroundBudget::for_freeing(),
+            defragmentation: DefragScheduler::default(),
             limit: DataLimitTracker::default(),
-            eviction: EvictionCoordinator::default(),
+            eviction: Evictor::default(),
             durability,
             sender: SnapshotSender::default(),
             receiver: SnapshotReceiver::new(&local, start.store),
@@ -249,7 +249,7 @@ impl Replica {
             scrub: Scrubber::default(),
             users: AclChangeTracker::default(),
             divergence: DivergenceDetector::new(start.verdict),
-            timings: CommitApplyHistograms::default(),
+            timings: EntryLatencies::default(),
             out: GroupOutput::default(),
             told_to,
             awaited: None,
@@ -273,7 +273,7 @@ impl Replica {
     }
 
     /// The longest-running function on this node's worker threads.
-    pub fn running_function(&self) -> Option<Running> {
+    pub fn running_function(&self) -> Option<RunningFunction> {
         self.scripts.shared.running.oldest(self.local.env.clock.wall_us())
     }
 
@@ -295,7 +295,7 @@ impl Replica {
 
     /// Ends an event loop iteration. Returns true if its budget was used up, so work may remain.
     /// `besides` returns the node's own work, which is added to the total for the observer.
-    pub fn end_turn(&mut self, besides: impl FnOnce() -> Spent) -> bool {
+    pub fn end_turn(&mut self, besides: impl FnOnce() -> WorkDone) -> bool {
         let was_spent = self.is_turn_spent();
         self.local.note_spent();
         let mut spent = std::mem::take(&mut self.local.spent_before_swap);

@@ -4,7 +4,9 @@ use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
-use quorate_api::acl::{AclVersion, Caller, DEFAULT_USER, Denied, Known, Proof, ReadableKeys};
+use quorate_api::acl::{
+    AclVersion, Caller, Credentials, DEFAULT_USER, Denied, ReadableKeys, StoredUser,
+};
 use quorate_api::{Args, CommandId, OwnedArgs, Spec, TopicKind, search};
 use quorate_env::clock::Sleep;
 
@@ -22,7 +24,7 @@ pub(crate) enum AuthUser {
     Implied,
     /// The `default` user on a node started with `--unlock`, which ignores that user's ACL rules.
     Unlocked,
-    Known(Arc<Known>),
+    Known(Arc<StoredUser>),
 }
 
 impl From<Caller> for AuthUser {
@@ -215,7 +217,7 @@ impl Session {
         let caller = self.server.logins.unasked(&self.server.users(), &self.certified_names);
         let proof = match &caller {
             Some(Caller::Known(_, proof)) => proof.clone(),
-            Some(Caller::Free(_)) | None => Proof::Nothing,
+            Some(Caller::Free(_)) | None => Credentials::Nothing,
         };
         self.log_in(caller.map_or(AuthUser::Stranger, AuthUser::from), proof);
     }
@@ -238,7 +240,7 @@ impl Session {
             // The client used the configured password, which `--unlock` keeps valid even though
             // `default` now has ACL rules.
             AuthUser::Implied if default.is_some() && self.server.logins.is_unlocked() => {
-                self.log_in(AuthUser::Unlocked, Proof::Nothing);
+                self.log_in(AuthUser::Unlocked, Credentials::Nothing);
             }
             _ if self.is_login_revoked(&users) => return false,
             // etcd's `auth enable` also ends the connections that needed no login.
@@ -301,7 +303,7 @@ impl Session {
         tracing::debug!(addr = %self.profile.addr, "closed: its user's rights have changed");
         self.end_transaction();
         self.forget_subscriptions();
-        self.log_in(AuthUser::Stranger, Proof::Nothing);
+        self.log_in(AuthUser::Stranger, Credentials::Nothing);
         self.ending = true;
         if self.node.is_waiting() {
             self.profile.kill();

@@ -4,7 +4,7 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use quorate_api::admin::AdminReply;
-use quorate_api::api::Administering;
+use quorate_api::api::AdminFuture;
 use quorate_api::{Answer, Args, CommandId, Error, ErrorCode, Reply, Spec};
 use quorate_env::clock::Sleep;
 use tokio::sync::oneshot;
@@ -19,7 +19,7 @@ use crate::session::offloading::CommandRewriteJob;
 use crate::session::tapping::MultiKeyBlockingCommand;
 use crate::subscribing::SubscribeProgress;
 use crate::transaction::{ExecReplyMerger, QueuedTransaction};
-use crate::worker::{Job, Queueing};
+use crate::worker::{Job, PermitFuture};
 
 /// Converts the node's replica count into the reply to WAIT.
 fn replicas(reply: AdminReply) -> Reply {
@@ -59,7 +59,7 @@ pub(crate) enum StallReason {
     /// commands that the node implements.
     TranslatingMulti(Job<QueuedTransaction>),
     /// The worker thread has too many jobs, so the connection is waiting for a permit to add one.
-    Worker(Queueing),
+    Worker(PermitFuture),
     /// A SUBSCRIBE or UNSUBSCRIBE is being executed in several steps.
     Subscribing(Box<SubscribeProgress>),
     /// A blocking command, such as BLPOP, is waiting for the node's response.
@@ -78,16 +78,16 @@ pub(crate) enum StallReason {
     /// writes.
     Replicas {
         command: CommandId,
-        administering: Administering,
+        administering: AdminFuture,
         muted: bool,
         /// The command has no timeout, so the wait is abandoned if the client disconnects.
         forever: bool,
     },
     /// SCRIPT KILL or FUNCTION KILL is waiting for the node's response.
-    Kill { administering: Administering, muted: bool },
+    Kill { administering: AdminFuture, muted: bool },
     /// A transaction that contains WAIT has been applied. EXEC's reply waits while the node counts
     /// the replicas that have the connection's writes.
-    Multi { administering: Administering, answer: Answer, splice: ExecReplyMerger, muted: bool },
+    Multi { administering: AdminFuture, answer: Answer, splice: ExecReplyMerger, muted: bool },
     /// SYNC is sending an RDB file. This state lasts until SYNC fails or the connection closes.
     Sync(Box<RdbTransferProgress>),
     /// SAVE or SHUTDOWN is waiting for its task. Without a reply, the connection closes.

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use quorate_api::acl::{Caller, Proof, Users};
+use quorate_api::acl::{Caller, Credentials, Users};
 use quorate_api::audit::{Outcome, Record};
 use quorate_api::command::Flags;
 use quorate_api::{Args, CommandId as Id, Consistency, Error, Spec};
@@ -35,7 +35,7 @@ const WORKER_RETRY_PAUSE: Duration = Duration::from_millis(100);
 impl Session {
     /// Logs the connection in as `who`. A login that depends on the ACL users stays unconfirmed
     /// until the node has rechecked its credentials (`proof`) after a read barrier.
-    pub(crate) fn log_in(&mut self, who: AuthUser, proof: Proof) {
+    pub(crate) fn log_in(&mut self, who: AuthUser, proof: Credentials) {
         let is_final = matches!(who, AuthUser::Stranger | AuthUser::Unlocked);
         self.unconfirmed = (!is_final).then(|| {
             let since = self.server.env.clock.now();
@@ -52,8 +52,8 @@ impl Session {
             (Ok((_, Some(now))), Caller::Known(_, proof)) => {
                 (AuthUser::Known(Arc::clone(now)), proof)
             }
-            (Ok(_), caller) => (caller.into(), Proof::Nothing),
-            (Err(_), _) => (AuthUser::Stranger, Proof::Nothing),
+            (Ok(_), caller) => (caller.into(), Credentials::Nothing),
+            (Err(_), _) => (AuthUser::Stranger, Credentials::Nothing),
         };
         self.log_in(who, proof);
         if let Some(login) = &mut self.unconfirmed {
@@ -67,7 +67,7 @@ impl Session {
     /// proves wrong. That requires an unconfirmed login without credentials, and no state that
     /// depends on the login. The client may be about to send its password.
     pub(crate) fn can_repeat_login(&self) -> bool {
-        self.unconfirmed.as_ref().is_some_and(|login| login.proof == Proof::Nothing)
+        self.unconfirmed.as_ref().is_some_and(|login| login.proof == Credentials::Nothing)
             && !self.profile.is_http.get()
             && !self.receives_pushes()
             && !self.node.is_waiting()

@@ -16,7 +16,7 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use quorate_api::command::{self, Family, Flags};
-use quorate_api::delivery::{Pop, Popped, Presence, Recipient, Undelivered};
+use quorate_api::delivery::{ClientPresence, Pop, Popped, Recipient, UndeliveredPops};
 use quorate_api::{Answer, Args, Spec};
 use quorate_env::clock::Sleep;
 use quorate_env::peer::{PeerState, PeerWatch};
@@ -37,9 +37,9 @@ pub(crate) const RESET_TIMEOUT: Duration = Duration::from_millis(75);
 const TEST_BYTES: u8 = 4;
 
 impl Recipient for ClientInfo {
-    fn check(&self) -> Presence {
+    fn check(&self) -> ClientPresence {
         let is_open = self.socket.get().is_none_or(|socket| socket.state() == PeerState::Open);
-        Presence::Known(is_open && !self.is_killed())
+        ClientPresence::Known(is_open && !self.is_killed())
     }
 
     fn disconnect(&self) {
@@ -68,7 +68,7 @@ enum PreWriteSocketCheck {
 /// The state of a connection's blocking pops.
 #[derive(Default)]
 pub(crate) struct BlockingPopDeliveryState {
-    undelivered: Undelivered,
+    undelivered: UndeliveredPops,
     submitted_at: Mono,
     step: PreWriteSocketCheck,
     /// The client has finished sending, but has proved that it still reads.

@@ -11,7 +11,7 @@ use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
 use quorate_api::audit::OpenRecord;
-use quorate_api::channels::Telling;
+use quorate_api::channels::ReplyFuture;
 use quorate_api::limits::{OUTPUT_BYTES_PAUSE, PIPELINE_COMMANDS_MAX, UNREAD_BYTES_FREE};
 use quorate_api::tracking::{Invalidation, Invalidations};
 use quorate_api::{Answer, Error, Message, OwnedCall, Reply};
@@ -87,7 +87,7 @@ type DeferredPublish = (CommandStatsIndex, Message, bool);
 
 /// A future that produces a reply (to PUBLISH or CLIENT KILL, for example), the command's index in
 /// the statistics, and whether CLIENT REPLY suppresses the reply.
-type DeferredReply = (Telling, CommandStatsIndex, bool);
+type DeferredReply = (ReplyFuture, CommandStatsIndex, bool);
 
 enum ReplySlot {
     /// Consecutive calls of the same command that await the node's responses. The connection sends

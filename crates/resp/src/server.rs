@@ -7,8 +7,8 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 
 use parking_lot::Mutex;
-use quorate_api::acl::Logins;
-use quorate_api::acl::{Roster, Users};
+use quorate_api::acl::Authenticator;
+use quorate_api::acl::{SharedUsers, Users};
 use quorate_api::audit::Audit;
 use quorate_api::buffers::Pool;
 use quorate_api::reply::TOO_MANY_CLIENTS;
@@ -90,9 +90,9 @@ pub struct PerThreadServer {
     pub(crate) counters: Counters,
     pub(crate) hot_keys: HotKeySampler,
     pub(crate) password: Option<String>,
-    pub(crate) logins: Logins,
+    pub(crate) logins: Authenticator,
     /// The live view of the ACL users. Set once the node has loaded its data.
-    roster: OnceCell<Rc<Roster>>,
+    roster: OnceCell<Rc<SharedUsers>>,
     /// Incremented whenever the ACL users change. Never 0.
     pub(crate) users_version: Cell<u64>,
     pub(crate) audit: Audit,
@@ -192,7 +192,7 @@ impl PerThreadServer {
             started_ms: env.clock.wall_ms(),
             counters: Counters::default(),
             hot_keys: HotKeySampler::new(Arc::clone(&shared.diagnostics.key_samples)),
-            logins: Logins::new(options.password.as_deref(), options.is_unlocked),
+            logins: Authenticator::new(options.password.as_deref(), options.is_unlocked),
             password: options.password,
             version: options.version,
             master_name: options.master_name,

@@ -3,7 +3,7 @@
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 
-use quorate_api::scope::CrossSlot;
+use quorate_api::scope::CrossSlotReport;
 use quorate_api::{ErrorCode, ReplyError, Status};
 use quorate_env::Mono;
 
@@ -47,7 +47,7 @@ pub(crate) struct Counters {
     pub(crate) cut: Cell<u64>,
     errors: RefCell<BTreeMap<String, u64>>,
     /// The requests that have failed with CROSSSLOT.
-    pub(crate) cross_slot: RefCell<CrossSlot>,
+    pub(crate) cross_slot: RefCell<CrossSlotReport>,
     /// The statistics of each command.
     pub(crate) calls: CommandStatsTable,
     /// The current second, its command count, and the previous second's command count.
@@ -149,7 +149,7 @@ impl Counters {
             add(total, more.take());
         }
         self.calls.take_from(&other.calls);
-        let CrossSlot { mut count, last_ms, names } = other.cross_slot.take();
+        let CrossSlotReport { mut count, last_ms, names } = other.cross_slot.take();
         for name in names {
             self.cross_slot.borrow_mut().note(&name, std::mem::take(&mut count), last_ms);
         }
@@ -207,7 +207,7 @@ mod tests {
         main.take_from(&front);
         assert_eq!(*main.cross_slot.borrow(), expected);
         main.clear();
-        assert_eq!(main.cross_slot.take(), CrossSlot::default());
+        assert_eq!(main.cross_slot.take(), CrossSlotReport::default());
     }
 
     #[test]

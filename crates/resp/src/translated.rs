@@ -10,7 +10,7 @@ mod restore;
 mod script;
 
 use quorate_api::acl::ReadableKeys;
-use quorate_api::functions::{NOT_FOUND, Running};
+use quorate_api::functions::{NOT_FOUND, RunningFunction};
 use quorate_api::reply::ReplyClass;
 use quorate_api::{Args, CommandId, OwnedArgs, Reply, Spec};
 
@@ -39,7 +39,7 @@ pub(crate) enum ReplyConversion {
     /// OK even if the library no longer exists.
     FunctionGone,
     /// For FUNCTION STATS: holds the function that was running when the command arrived.
-    FunctionStats(Option<Box<Running>>),
+    FunctionStats(Option<Box<RunningFunction>>),
     /// The node's reply is passed on unchanged.
     Plain,
     /// RESTORE's payload or TTL is invalid. The client gets this error, or BUSYKEY if the key

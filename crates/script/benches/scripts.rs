@@ -8,15 +8,15 @@ use std::time::Instant;
 
 use bytes::Bytes;
 use quorate_api::Reply;
-use quorate_script::{Callee, CompiledLibraries, Halt, Host, Interpreter, Limits, LogLevel};
+use quorate_script::{Callee, CompiledLibraries, Host, Interpreter, Limits, LogLevel, StopReason};
 
 struct Counter;
 
 impl Host for Counter {
-    fn call(&mut self, args: &[Bytes]) -> Result<Reply, Halt> {
+    fn call(&mut self, args: &[Bytes]) -> Result<Reply, StopReason> {
         Ok(Reply::Int(i64::try_from(black_box(args).len()).unwrap_or_default()))
     }
-    fn go_on(&mut self) -> Result<(), Halt> {
+    fn go_on(&mut self) -> Result<(), StopReason> {
         Ok(())
     }
     fn seed(&self) -> u64 {
@@ -46,7 +46,7 @@ const HUNDRED: &str = "for i = 1, 100 do redis.call('HSET', KEYS[1], i, ARGV[1])
     clippy::print_stdout,
     reason = "a benchmark measures and prints"
 )]
-fn measure(name: &str, rounds: u32, mut run: impl FnMut() -> Result<Reply, Halt>) {
+fn measure(name: &str, rounds: u32, mut run: impl FnMut() -> Result<Reply, StopReason>) {
     // Take the fastest of several batches, because other processes may use the machine too.
     let batch = || {
         let begin = Instant::now();

@@ -4,14 +4,14 @@ use std::rc::Rc;
 
 use mlua::{Lua, Table, Value};
 
-use crate::failure::Raised;
-use crate::run::Run;
+use crate::failure::RaisedError;
+use crate::run::RunState;
 
 /// Creates the `bit` library table.
-pub(crate) fn library(lua: &Lua, run: &Rc<Run>) -> mlua::Result<Table> {
+pub(crate) fn library(lua: &Lua, run: &Rc<RunState>) -> mlua::Result<Table> {
     let library = lua.create_table()?;
     let one = |name: &'static str, operation: fn(u32) -> u32| {
-        let function = move |lua: &Lua, _: &Run, args: &[Value]| {
+        let function = move |lua: &Lua, _: &RunState, args: &[Value]| {
             Ok(signed(operation(bits(lua, args, 0, name)?)))
         };
         library.set(name, run.function(lua, function)?)
@@ -20,7 +20,7 @@ pub(crate) fn library(lua: &Lua, run: &Rc<Run>) -> mlua::Result<Table> {
     one("bnot", |bits| !bits)?;
     one("bswap", u32::swap_bytes)?;
     let all = |name: &'static str, operation: fn(u32, u32) -> u32| {
-        let function = move |lua: &Lua, _: &Run, args: &[Value]| {
+        let function = move |lua: &Lua, _: &RunState, args: &[Value]| {
             let mut result = bits(lua, args, 0, name)?;
             for position in 1..args.len() {
                 result = operation(result, bits(lua, args, position, name)?);
@@ -33,7 +33,7 @@ pub(crate) fn library(lua: &Lua, run: &Rc<Run>) -> mlua::Result<Table> {
     all("bor", |left, right| left | right)?;
     all("bxor", |left, right| left ^ right)?;
     let shift = |name: &'static str, operation: fn(u32, u32) -> u32| {
-        let function = move |lua: &Lua, _: &Run, args: &[Value]| {
+        let function = move |lua: &Lua, _: &RunState, args: &[Value]| {
             Ok(signed(operation(bits(lua, args, 0, name)?, bits(lua, args, 1, name)? & 31)))
         };
         library.set(name, run.function(lua, function)?)
@@ -53,7 +53,7 @@ fn bits(lua: &Lua, args: &[Value], position: usize, name: &str) -> mlua::Result<
     let given = args.get(position).cloned().unwrap_or(Value::Nil);
     let Some(number) = lua.coerce_number(given.clone())? else {
         let kind = if args.len() <= position { "no value" } else { given.type_name() };
-        return Err(Raised::argument(
+        return Err(RaisedError::argument(
             lua,
             position + 1,
             name,

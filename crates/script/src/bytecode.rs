@@ -10,7 +10,7 @@
 
 /// The results of analyzing a library's bytecode.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Findings {
+pub(crate) struct Analysis {
     /// Whether no function can modify the values that the top-level code has created.
     pub(crate) is_stateless: bool,
     /// The length of the longest string constant.
@@ -18,12 +18,12 @@ pub(crate) struct Findings {
 }
 
 /// Examines the dump of a chunk.
-pub(crate) fn examine(dump: &[u8]) -> Findings {
+pub(crate) fn examine(dump: &[u8]) -> Analysis {
     let examined = Dump::open(dump).and_then(|mut dump| {
         let is_stateless = is_stateless(&dump.prototype()?).unwrap_or(false);
-        Some(Findings { is_stateless, constant_bytes: dump.constant_bytes })
+        Some(Analysis { is_stateless, constant_bytes: dump.constant_bytes })
     });
-    examined.unwrap_or(Findings { is_stateless: false, constant_bytes: dump.len() })
+    examined.unwrap_or(Analysis { is_stateless: false, constant_bytes: dump.len() })
 }
 
 /// The opcodes, as numbered in Lua's `lopcodes.h`.
@@ -85,7 +85,7 @@ impl Instruction {
 
 /// The strongest use that a function, or a function nested in it, makes of an upvalue.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Use {
+enum UpvalueUse {
     /// The function at most reads fields of the value.
     LooksInto,
     /// The function obtains the value itself, and may do anything with it.
@@ -97,19 +97,20 @@ enum Use {
 struct Prototype {
     code: Vec<Instruction>,
     /// For each nested function: how it uses each of its upvalues.
-    inner: Vec<Vec<Use>>,
+    inner: Vec<Vec<UpvalueUse>>,
     upvalues: usize,
 }
 
 impl Prototype {
-    fn uses(&self) -> Option<Vec<Use>> {
-        let mut uses = vec![Use::LooksInto; self.upvalues];
-        let mut note = |at: usize, new: Use| uses.get_mut(at).map(|old| *old = new.max(*old));
+    fn uses(&self) -> Option<Vec<UpvalueUse>> {
+        let mut uses = vec![UpvalueUse::LooksInto; self.upvalues];
+        let mut note =
+            |at: usize, new: UpvalueUse| uses.get_mut(at).map(|old| *old = new.max(*old));
         let mut code = self.code.iter().copied().peekable();
         while let Some(now) = code.next() {
             match now.operation() {
-                GETUPVAL if !code.peek()?.looks_into(now.a()) => note(now.b(), Use::Takes)?,
-                SETUPVAL => note(now.b(), Use::Assigns)?,
+                GETUPVAL if !code.peek()?.looks_into(now.a()) => note(now.b(), UpvalueUse::Takes)?,
+                SETUPVAL => note(now.b(), UpvalueUse::Assigns)?,
                 // The next word is an operand of `SETLIST`, not an instruction.
                 SETLIST if now.c() == 0 => drop(code.next()),
                 // One instruction follows for each upvalue, and says where it comes from.
@@ -202,8 +203,12 @@ fn is_stateless(top: &Prototype) -> Option<bool> {
     }
     // None of the library's functions has run yet, so they see only the last values.
     Some(captured.into_iter().zip(registers).all(|variable| match variable {
-        (Some(Use::Assigns), _) | (Some(Use::Takes), RegisterValue::Table(_)) => false,
-        (Some(Use::LooksInto), RegisterValue::Table(table)) => is_nested.get(table) == Some(&false),
+        (Some(UpvalueUse::Assigns), _) | (Some(UpvalueUse::Takes), RegisterValue::Table(_)) => {
+            false
+        }
+        (Some(UpvalueUse::LooksInto), RegisterValue::Table(table)) => {
+            is_nested.get(table) == Some(&false)
+        }
         _ => true,
     }))
 }
@@ -282,7 +287,7 @@ impl<'a> Dump<'a> {
 mod tests {
     use super::*;
 
-    fn examined(text: &str) -> Findings {
+    fn examined(text: &str) -> Analysis {
         examine(&mlua::Lua::new().load(text).into_function().unwrap().dump(false))
     }
 

@@ -9,10 +9,10 @@ use quorate_api::limits::COMMAND_BYTES_MAX;
 use quorate_api::{Reply, command, double};
 
 use crate::convert::{LuaReply, VALUE_BYTES, error_table, truncated};
-use crate::failure::{Raised, cut};
+use crate::failure::{RaisedError, cut};
 use crate::host::{Host, LogLevel};
 use crate::meter::{AbortReason, COPIED_BYTES_PER_STEP, Request, VALUE_STEPS, unlimited};
-use crate::run::Run;
+use crate::run::RunState;
 
 /// The size of the buffer that the arguments of several calls share, which avoids one allocation
 /// per argument.
@@ -52,26 +52,26 @@ pub(crate) struct HostBridge<'a, H> {
     /// The host of the running script. It must not be borrowed while work is charged, because a
     /// charge may call the host.
     pub(crate) host: RefCell<Option<H>>,
-    run: &'a Run,
-    words: RefCell<Words>,
+    run: &'a RunState,
+    words: RefCell<ArgBuffers>,
 }
 
 /// The buffers for command arguments, which are reused once the host has released them.
-struct Words {
+struct ArgBuffers {
     buffer: BytesMut,
     args: Vec<Bytes>,
 }
 
 /// An argument that is still in the VM.
-enum Word {
+enum LuaArg {
     Text(BorrowedBytes),
     Number(f64),
 }
 
 impl<'a, H: Host> HostBridge<'a, H> {
-    pub(crate) fn new(run: &'a Run) -> Self {
+    pub(crate) fn new(run: &'a RunState) -> Self {
         let buffer = BytesMut::with_capacity(BUFFER_BYTES);
-        let words = Words { buffer, args: Vec::with_capacity(USUAL_ARGS) };
+        let words = ArgBuffers { buffer, args: Vec::with_capacity(USUAL_ARGS) };
         Self { host: RefCell::new(None), run, words: RefCell::new(words) }
     }
 
@@ -88,7 +88,7 @@ impl<'a, H: Host> HostBridge<'a, H> {
             Some(Request::Log) => self.log(lua, &values).map(|()| Value::Nil),
             Some(Request::Check) => {
                 let may = self.with_words(lua, &values, |host, words| host.may(words))?;
-                may.map(Value::Boolean).map_err(|why| Raised::Reply(why.into()).into())
+                may.map(Value::Boolean).map_err(|why| RaisedError::Reply(why.into()).into())
             }
             Some(Request::GoOn) => {
                 self.go_on(values.front().and_then(Value::as_usize).unwrap_or(1));
@@ -125,7 +125,7 @@ impl<'a, H: Host> HostBridge<'a, H> {
             Err(refusal) => refusal.to_owned(),
         };
         if !quietly {
-            return Err(Raised::Reply(cut(line.as_bytes()).to_vec()).into());
+            return Err(RaisedError::Reply(cut(line.as_bytes()).to_vec()).into());
         }
         meter.make_space(lua, 3 * VALUE_BYTES + line.len())?;
         error_table(lua, &line)
@@ -149,19 +149,19 @@ impl<'a, H: Host> HostBridge<'a, H> {
         meter.make_space(lua, bytes)?;
         let steps = COMMAND_STEPS + values.len() * VALUE_STEPS + bytes / COPIED_BYTES_PER_STEP;
         meter.charge(lua, steps)?;
-        let Words { buffer, args } = &mut *self.words.borrow_mut();
+        let ArgBuffers { buffer, args } = &mut *self.words.borrow_mut();
         let mut large = (bytes > KEPT_BYTES_MAX).then(|| BytesMut::with_capacity(bytes));
         let buffer = large.as_mut().unwrap_or(buffer);
         for word in words {
             match word {
-                Word::Text(text) => buffer.extend_from_slice(&text),
-                Word::Number(number) => buffer.extend_from_slice(digits(number).as_bytes()),
+                LuaArg::Text(text) => buffer.extend_from_slice(&text),
+                LuaArg::Number(number) => buffer.extend_from_slice(digits(number).as_bytes()),
             }
             args.push(buffer.split().freeze());
         }
         let result = self.host.borrow_mut().as_mut().map(|host| work(host, args));
         args.clear();
-        result.map(Ok).ok_or_else(|| Raised::Halted.into())
+        result.map(Ok).ok_or_else(|| RaisedError::Halted.into())
     }
 
     fn log(&self, lua: &Lua, values: &MultiValue) -> mlua::Result<()> {
@@ -182,22 +182,22 @@ impl<'a, H: Host> HostBridge<'a, H> {
 }
 
 /// Returns the arguments of a command, and an upper bound for their total size.
-fn words_of(values: &MultiValue) -> Result<(Vec<Word>, usize), &'static str> {
+fn words_of(values: &MultiValue) -> Result<(Vec<LuaArg>, usize), &'static str> {
     if values.is_empty() {
         return Err("ERR Please specify at least one argument for this redis lib call");
     }
     let (mut words, mut texts, mut numbers) = (Vec::with_capacity(values.len()), 0, 0);
     for value in values {
         let word = match value {
-            Value::String(text) => Word::Text(text.as_bytes()),
+            Value::String(text) => LuaArg::Text(text.as_bytes()),
             #[allow(clippy::cast_precision_loss, reason = "Lua has doubles only: it was one")]
-            Value::Integer(number) => Word::Number(*number as f64),
-            Value::Number(number) => Word::Number(*number),
+            Value::Integer(number) => LuaArg::Number(*number as f64),
+            Value::Number(number) => LuaArg::Number(*number),
             _ => return Err("ERR Lua redis lib command arguments must be strings or integers"),
         };
         match &word {
-            Word::Text(text) => texts += text.len(),
-            Word::Number(_) => numbers += NUMBER_BYTES_MAX,
+            LuaArg::Text(text) => texts += text.len(),
+            LuaArg::Number(_) => numbers += NUMBER_BYTES_MAX,
         }
         words.push(word);
     }
@@ -218,11 +218,11 @@ fn digits(number: f64) -> String {
 }
 
 /// `redis.acl_check_cmd`.
-pub(crate) fn check_command(run: &Run, mut args: MultiValue) -> mlua::Result<bool> {
+pub(crate) fn check_command(run: &RunState, mut args: MultiValue) -> mlua::Result<bool> {
     let is_known = |name: &mlua::LuaString| command::lookup(&name.as_bytes()).is_some();
     if !args.front().and_then(Value::as_string).is_some_and(is_known) {
         let line = b"ERR Invalid command passed to redis.acl_check_cmd()";
-        return Err(Raised::Reply(line.to_vec()).into());
+        return Err(RaisedError::Reply(line.to_vec()).into());
     }
     let host = run.meter.host.borrow().clone();
     args.push_front(Value::LightUserData(Request::Check.marker()));

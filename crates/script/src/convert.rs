@@ -6,9 +6,9 @@ use mlua::{IntoLua, Lua, LuaString, Table, Value};
 use quorate_api::limits::{ENTRY_BYTES_MAX, NESTING_MAX};
 use quorate_api::{Reply, ReplyError, double};
 
-use crate::failure::{Raised, TOO_LARGE};
+use crate::failure::{RaisedError, TOO_LARGE};
 use crate::meter::{COPIED_BYTES_PER_STEP, Meter, TABLE_STEPS, VALUE_STEPS};
-use crate::run::Run;
+use crate::run::RunState;
 
 /// The approximate size of a value in a Lua table, excluding the bytes of a string.
 pub(crate) const VALUE_BYTES: usize = 64;
@@ -99,9 +99,9 @@ pub(crate) fn error_table(lua: &Lua, line: &str) -> mlua::Result<Value> {
 
 /// The fields that mark a table as a reply other than a list, in the order in which Redis checks
 /// them. They are kept as Lua strings, because every list is checked for all of them.
-pub(crate) struct Fields([LuaString; 7]);
+pub(crate) struct ReplyFields([LuaString; 7]);
 
-impl Fields {
+impl ReplyFields {
     pub(crate) fn new(lua: &Lua) -> mlua::Result<Self> {
         let name = |name: &str| lua.create_string(name);
         Ok(Self([
@@ -117,18 +117,23 @@ impl Fields {
 }
 
 /// Converts a script's result to a reply.
-pub(crate) fn reply(lua: &Lua, run: &Run, fields: &Fields, value: &Value) -> mlua::Result<Reply> {
+pub(crate) fn reply(
+    lua: &Lua,
+    run: &RunState,
+    fields: &ReplyFields,
+    value: &Value,
+) -> mlua::Result<Reply> {
     Conversion { lua, run, fields, bytes: 0, memory_bytes: 0 }.reply(value, NESTING_MAX - 1)
 }
 
 fn refused(why: &str) -> mlua::Error {
-    Raised::Text(why.into()).into()
+    RaisedError::Text(why.into()).into()
 }
 
 struct Conversion<'a> {
     lua: &'a Lua,
-    run: &'a Run,
-    fields: &'a Fields,
+    run: &'a RunState,
+    fields: &'a ReplyFields,
     /// The estimated size of the reply in a log entry. `memory_bytes` is its size in memory. Small
     /// tables that contain each other repeatedly can produce a large reply.
     bytes: usize,
@@ -195,7 +200,7 @@ impl Conversion<'_> {
         Ok(Reply::Array(items))
     }
 
-    /// Converts a table that has one of the special `Fields`. Returns `None` for a plain list.
+    /// Converts a table that has one of the special `ReplyFields`. Returns `None` for a plain list.
     fn marked(&mut self, table: &Table, nesting: usize) -> mlua::Result<Option<Reply>> {
         let [err, ok, double, big_number, verbatim, map, set] = &self.fields.0;
         let get = |name: &LuaString| table.raw_get::<Value>(name).unwrap_or(Value::Nil);

@@ -34,7 +34,7 @@ pub(crate) fn cut(line: &[u8]) -> &[u8] {
 
 /// An error that a function written in Rust raises.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Raised {
+pub(crate) enum RaisedError {
     /// A table whose `err` field holds this error code and message, as `redis.call` raises it.
     Reply(Vec<u8>),
     /// A plain string, as Lua's own functions raise it.
@@ -43,7 +43,7 @@ pub(crate) enum Raised {
     Halted,
 }
 
-impl fmt::Display for Raised {
+impl fmt::Display for RaisedError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Reply(text) | Self::Text(text) => f.write_str(&String::from_utf8_lossy(text)),
@@ -52,9 +52,9 @@ impl fmt::Display for Raised {
     }
 }
 
-impl std::error::Error for Raised {}
+impl std::error::Error for RaisedError {}
 
-impl Raised {
+impl RaisedError {
     pub(crate) fn no_memory() -> Self {
         Self::Text(NO_MEMORY.into())
     }
@@ -72,15 +72,15 @@ impl Raised {
     }
 }
 
-impl From<Raised> for Error {
-    fn from(raised: Raised) -> Self {
+impl From<RaisedError> for Error {
+    fn from(raised: RaisedError) -> Self {
         Self::external(raised)
     }
 }
 
 /// Extracts the underlying error from an `mlua::Error` that a script has caught.
-pub(crate) fn raised(error: &Error) -> Raised {
-    if let Some(raised) = error.downcast_ref::<Raised>() {
+pub(crate) fn raised(error: &Error) -> RaisedError {
+    if let Some(raised) = error.downcast_ref::<RaisedError>() {
         return raised.clone();
     }
     // mlua itself raised the error, for an argument of the wrong type or a function without its VM.
@@ -89,11 +89,13 @@ pub(crate) fn raised(error: &Error) -> Raised {
         other => other,
     };
     match cause {
-        Error::MemoryError(_) => Raised::no_memory(),
-        Error::StackError | Error::BindError => Raised::Text(TOO_MANY.into()),
+        Error::MemoryError(_) => RaisedError::no_memory(),
+        Error::StackError | Error::BindError => RaisedError::Text(TOO_MANY.into()),
         // Drop the traceback that mlua appends.
-        Error::RuntimeError(text) => Raised::Text(text.lines().next().unwrap_or_default().into()),
-        other => Raised::Text(other.to_string().into()),
+        Error::RuntimeError(text) => {
+            RaisedError::Text(text.lines().next().unwrap_or_default().into())
+        }
+        other => RaisedError::Text(other.to_string().into()),
     }
 }
 
@@ -101,7 +103,7 @@ pub(crate) fn raised(error: &Error) -> Raised {
 pub(crate) fn describe(value: &Value) -> Vec<u8> {
     match value {
         Value::Error(error) => match raised(error) {
-            Raised::Reply(text) => text,
+            RaisedError::Reply(text) => text,
             other => format!("ERR {other}").into(),
         },
         Value::Table(table) => match table.raw_get::<Value>("err") {
@@ -180,7 +182,7 @@ pub(crate) fn number(
             let kind = if given.is_nil() { "no value" } else { given.type_name() };
             let text =
                 format!("bad argument #{position} to '{function}' (number expected, got {kind})");
-            Err(Raised::text(lua, text))
+            Err(RaisedError::text(lua, text))
         }
     }
 }

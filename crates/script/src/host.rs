@@ -12,7 +12,7 @@ pub trait Host {
     /// `Err` ends the script: nothing catches it, not even `pcall`.
     ///
     /// The arguments share one buffer. Copy an argument to keep it for long.
-    fn call(&mut self, args: &[Bytes]) -> Result<Reply, Halt>;
+    fn call(&mut self, args: &[Bytes]) -> Result<Reply, StopReason>;
 
     /// Returns whether the user may execute this known command, for `redis.acl_check_cmd`.
     fn may(&self, _args: &[Bytes]) -> bool {
@@ -22,7 +22,7 @@ pub trait Host {
     /// Decides whether the script may continue. Each call represents the same amount of work, a few
     /// tens of microseconds, so the host can count calls instead of reading a clock. The host's own
     /// work in [`Host::call`] is not included.
-    fn go_on(&mut self) -> Result<(), Halt>;
+    fn go_on(&mut self) -> Result<(), StopReason>;
 
     /// Returns the seed for `math.random`, which applies unless the script calls `math.randomseed`.
     ///
@@ -34,7 +34,7 @@ pub trait Host {
 }
 
 impl<H: Host + ?Sized> Host for &mut H {
-    fn call(&mut self, args: &[Bytes]) -> Result<Reply, Halt> {
+    fn call(&mut self, args: &[Bytes]) -> Result<Reply, StopReason> {
         (**self).call(args)
     }
 
@@ -42,7 +42,7 @@ impl<H: Host + ?Sized> Host for &mut H {
         (**self).may(args)
     }
 
-    fn go_on(&mut self) -> Result<(), Halt> {
+    fn go_on(&mut self) -> Result<(), StopReason> {
         (**self).go_on()
     }
 
@@ -58,7 +58,7 @@ impl<H: Host + ?Sized> Host for &mut H {
 /// Why a script was stopped. None of its writes may take effect. A reason that the host has given
 /// is returned unchanged.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Halt {
+pub enum StopReason {
     /// A client asked to kill the script.
     Killed,
     /// The script runs too long for the current thread.

@@ -13,11 +13,11 @@ use quorate_api::{Reply, ReplyError};
 pub use self::functions::{Callee, CompiledLibraries};
 use crate::cache::Cache;
 use crate::calls::HostBridge;
-use crate::convert::{self, Fields, LuaBytes, VALUE_BYTES};
+use crate::convert::{self, LuaBytes, ReplyFields, VALUE_BYTES};
 use crate::failure::{self, NO_MEMORY, TOO_LARGE, TOO_MANY};
-use crate::host::{Halt, Host};
+use crate::host::{Host, StopReason};
 use crate::meter::{AbortReason, HOOK_INSTRUCTIONS, limited};
-use crate::run::Run;
+use crate::run::RunState;
 use crate::sandbox::{self, Sandbox};
 use crate::{bounds, sha1_hex, shebang};
 
@@ -58,13 +58,13 @@ pub struct Interpreter {
 struct Vm {
     lua: Lua,
     sandbox: Sandbox,
-    fields: Fields,
+    fields: ReplyFields,
     /// Compiled scripts, keyed by their whole text so that a hash collision can't mix them up. They
     /// are kept in Lua's registry, because each `Function` would take a slot on the stack that mlua
     /// needs for the arguments of a call.
     scripts: Cache<CachedScript>,
     libraries: Cache<CachedScript>,
-    run: Rc<Run>,
+    run: Rc<RunState>,
 }
 
 /// A compiled script or library that a VM has cached.
@@ -121,7 +121,7 @@ impl Interpreter {
     pub fn check(&mut self, body: &[u8]) -> Result<(), ReplyError> {
         match self.vm.metered(body, |vm| vm.script(body).map(drop)) {
             Ok(checked) => checked,
-            Err(Halt::Exceeded(error)) => Err(error),
+            Err(StopReason::Exceeded(error)) => Err(error),
             Err(halt) => unreachable!("{halt:?} without a host"),
         }
     }
@@ -134,7 +134,7 @@ impl Interpreter {
         keys: &[Bytes],
         args: &[Bytes],
         host: &mut dyn Host,
-    ) -> Result<Reply, Halt> {
+    ) -> Result<Reply, StopReason> {
         self.session(|session| session.run(body, keys, args, host).0)
     }
 
@@ -182,7 +182,11 @@ impl<H: Host> Session<'_, H> {
     }
 
     /// Like [`Interpreter::check`], but the host can halt the compilation. Also returns the host.
-    pub fn compile(&mut self, body: &[u8], host: H) -> (Result<Result<(), ReplyError>, Halt>, H) {
+    pub fn compile(
+        &mut self,
+        body: &[u8],
+        host: H,
+    ) -> (Result<Result<(), ReplyError>, StopReason>, H) {
         self.hosted(body, host, |vm, _| vm.script(body).map(drop))
     }
 
@@ -193,7 +197,7 @@ impl<H: Host> Session<'_, H> {
         keys: impl IntoIterator<Item: AsRef<[u8]>>,
         args: impl IntoIterator<Item: AsRef<[u8]>>,
         host: H,
-    ) -> (Result<Reply, Halt>, H) {
+    ) -> (Result<Reply, StopReason>, H) {
         self.interpreter.vm.run.begin(host.seed());
         let (ran, host) = self.hosted(body, host, |vm, call| {
             let script = vm.script(body)?;
@@ -208,7 +212,7 @@ impl<H: Host> Session<'_, H> {
         body: &[u8],
         host: H,
         work: impl FnOnce(&mut Vm, &Function) -> Result<T, RunError>,
-    ) -> (Result<Result<T, ReplyError>, Halt>, H) {
+    ) -> (Result<Result<T, ReplyError>, StopReason>, H) {
         self.host.replace(Some(host));
         let outcome = self.interpreter.vm.metered(body, |vm| work(vm, &self.call));
         (outcome, self.host.take().expect("the host stays while its script runs"))
@@ -219,7 +223,7 @@ impl<H: Host> Session<'_, H> {
 enum RunError {
     /// The error for the client.
     Reply(ReplyError),
-    /// The error for the client when a limit was exceeded. It becomes [`Halt::Exceeded`].
+    /// The error for the client when a limit was exceeded. It becomes [`StopReason::Exceeded`].
     Exceeded(ReplyError),
     /// An error from before or after the script's own code.
     Lua(mlua::Error),
@@ -233,9 +237,9 @@ impl From<mlua::Error> for RunError {
 
 impl Vm {
     fn open() -> mlua::Result<Self> {
-        let run = Rc::new(Run::default());
+        let run = Rc::new(RunState::default());
         let (lua, sandbox) = sandbox::open(&run)?;
-        let fields = Fields::new(&lua)?;
+        let fields = ReplyFields::new(&lua)?;
         run.meter.shrink(&lua);
         let at = Rc::clone(&run);
         // Coroutines inherit a global hook, so their instructions are charged too.
@@ -252,7 +256,7 @@ impl Vm {
         &mut self,
         body: &[u8],
         work: impl FnOnce(&mut Self) -> Result<T, RunError>,
-    ) -> Result<Result<T, ReplyError>, Halt> {
+    ) -> Result<Result<T, ReplyError>, StopReason> {
         self.run.meter.begin(&self.lua, body.len());
         let result = match work(self) {
             Err(RunError::Lua(error)) => {
@@ -268,11 +272,11 @@ impl Vm {
             (Some(AbortReason::TooDeep), _) => {
                 let line = "ERR stack overflow: the script's calls are nested too deeply. Nothing \
                             was changed.";
-                Err(Halt::Exceeded(ReplyError::from_spelled(line.to_owned())))
+                Err(StopReason::Exceeded(ReplyError::from_spelled(line.to_owned())))
             }
             (None, Ok(value)) => Ok(Ok(value)),
             (None, Err(RunError::Reply(error))) => Ok(Err(error)),
-            (None, Err(RunError::Exceeded(error))) => Err(Halt::Exceeded(error)),
+            (None, Err(RunError::Exceeded(error))) => Err(StopReason::Exceeded(error)),
             (None, Err(RunError::Lua(_))) => unreachable!("it is described above"),
         }
     }

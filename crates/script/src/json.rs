@@ -11,9 +11,9 @@ use std::rc::Rc;
 
 use mlua::{Function, LightUserData, Lua, Table, Value, Variadic};
 
-use self::settings::{Invalid, Settings};
-use crate::failure::{Raised, cut, number};
-use crate::run::Run;
+use self::settings::{InvalidNumbers, Settings};
+use crate::failure::{RaisedError, cut, number};
+use crate::run::RunState;
 
 /// The state that the library's functions share.
 #[derive(Clone)]
@@ -21,7 +21,7 @@ pub(crate) struct Cjson {
     pub(crate) settings: Rc<Cell<Settings>>,
     /// Lua's `next`: the only way to resume the iteration of a table.
     pub(crate) next: Function,
-    pub(crate) run: Rc<Run>,
+    pub(crate) run: Rc<RunState>,
 }
 
 type Method = fn(&Lua, &Cjson, &[Value]) -> mlua::Result<Variadic<Value>>;
@@ -38,17 +38,17 @@ pub(crate) fn library(lua: &Lua, cjson: &Cjson) -> mlua::Result<Table> {
         };
     add("encode", |lua, cjson, args| {
         let [value] = args else {
-            return Err(Raised::argument(lua, 1, "encode", "expected 1 argument"));
+            return Err(RaisedError::argument(lua, 1, "encode", "expected 1 argument"));
         };
         one(cjson.run.meter.string(lua, &encode::encode(lua, cjson, value)?).map(Value::String))
     })?;
     add("decode", |lua, cjson, args| {
         let [text] = args else {
-            return Err(Raised::argument(lua, 1, "decode", "expected 1 argument"));
+            return Err(RaisedError::argument(lua, 1, "decode", "expected 1 argument"));
         };
         let Some(text) = lua.coerce_string(text.clone())? else {
             let why = format!("string expected, got {}", text.type_name());
-            return Err(Raised::argument(lua, 1, "decode", &why));
+            return Err(RaisedError::argument(lua, 1, "decode", &why));
         };
         one(decode::decode(lua, cjson, &text.as_bytes()))
     })?;
@@ -88,7 +88,7 @@ fn settings(add: &dyn Fn(&str, Method) -> mlua::Result<()>) -> mlua::Result<()> 
     })?;
     add("encode_invalid_numbers", |lua, cjson, args| {
         let mut now = cjson.settings.get();
-        let was = [Invalid::Refused, Invalid::Written, Invalid::Null]
+        let was = [InvalidNumbers::Refused, InvalidNumbers::Written, InvalidNumbers::Null]
             .iter()
             .position(|it| *it == now.encode_invalid);
         let chosen = choice(
@@ -99,9 +99,9 @@ fn settings(add: &dyn Fn(&str, Method) -> mlua::Result<()>) -> mlua::Result<()> 
             was.unwrap_or_default(),
         )?;
         now.encode_invalid = match chosen {
-            0 => Invalid::Refused,
-            1 => Invalid::Written,
-            _ => Invalid::Null,
+            0 => InvalidNumbers::Refused,
+            1 => InvalidNumbers::Written,
+            _ => InvalidNumbers::Null,
         };
         cjson.settings.set(now);
         one(if chosen == 2 {
@@ -138,7 +138,7 @@ fn change(
     field: fn(&mut Settings) -> &mut u32,
 ) -> mlua::Result<Variadic<Value>> {
     if args.len() > 1 {
-        return Err(Raised::argument(lua, 2, name, "found too many arguments"));
+        return Err(RaisedError::argument(lua, 2, name, "found too many arguments"));
     }
     let mut now = settings.get();
     if let Some(value) = integer(lua, args.first(), 1, name, range)? {
@@ -158,7 +158,7 @@ fn integer(
     let Some(given) = given.filter(|value| !value.is_nil()) else { return Ok(None) };
     let number = number(lua, given, position, name)?;
     if !(f64::from(low)..=f64::from(high)).contains(&number) {
-        return Err(Raised::argument(
+        return Err(RaisedError::argument(
             lua,
             1,
             name,
@@ -187,7 +187,7 @@ fn choice(
         [Value::String(word)] => {
             let chosen = words.iter().position(|known| *word == *known);
             chosen.ok_or_else(|| {
-                Raised::argument(
+                RaisedError::argument(
                     lua,
                     1,
                     name,
@@ -195,20 +195,20 @@ fn choice(
                 )
             })
         }
-        [other] => Err(Raised::argument(
+        [other] => Err(RaisedError::argument(
             lua,
             1,
             name,
             &format!("string expected, got {}", other.type_name()),
         )),
-        _ => Err(Raised::argument(lua, 2, name, "found too many arguments")),
+        _ => Err(RaisedError::argument(lua, 2, name, "found too many arguments")),
     }
 }
 
 fn sparse(lua: &Lua, cjson: &Cjson, args: &[Value]) -> mlua::Result<Variadic<Value>> {
     const NAME: &str = "encode_sparse_array";
     if args.len() > 3 {
-        return Err(Raised::argument(lua, 4, NAME, "found too many arguments"));
+        return Err(RaisedError::argument(lua, 4, NAME, "found too many arguments"));
     }
     let mut now = cjson.settings.get();
     let was = usize::from(now.sparse_convert);

@@ -34,7 +34,7 @@ mod sandbox;
 mod shebang;
 mod text;
 
-pub use host::{Halt, Host, LogLevel};
+pub use host::{Host, LogLevel, StopReason};
 pub use interpreter::{Callee, CompiledLibraries, Interpreter, Limits, Session};
 pub use meter::QUESTION_STEPS;
 pub use shebang::{Flags, flags};

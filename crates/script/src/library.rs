@@ -14,9 +14,9 @@ use quorate_api::ReplyError;
 use quorate_api::functions::{self, Definition};
 use quorate_api::limits::{FUNCTION_NAME_BYTES_MAX, LIBRARIES_BYTES_MAX};
 
-use crate::failure::{Raised, cut};
+use crate::failure::{RaisedError, cut};
 use crate::meter::{COPIED_BYTES_PER_STEP, TABLE_STEPS, VALUE_STEPS};
-use crate::run::Run;
+use crate::run::RunState;
 use crate::shebang::{Flags, refusal};
 
 /// The limit for the first line, which is copied and split before any work is charged.
@@ -78,20 +78,20 @@ fn check_name(name: &[u8]) -> Result<(), String> {
 
 /// The functions that the library being loaded has registered so far.
 #[derive(Default)]
-pub(crate) struct Registered {
+pub(crate) struct Registrations {
     /// The functions, keyed by lowercase name.
     functions: BTreeMap<Vec<u8>, Definition>,
     bytes: usize,
 }
 
-impl Registered {
+impl Registrations {
     pub(crate) fn into_functions(self) -> Vec<Definition> {
         self.functions.into_values().collect()
     }
 }
 
 fn error(text: &str) -> mlua::Error {
-    Raised::Reply(format!("ERR {text}").into()).into()
+    RaisedError::Reply(format!("ERR {text}").into()).into()
 }
 
 /// The arguments of `redis.register_function`.
@@ -107,7 +107,7 @@ struct Arguments {
 /// FUNCTION LOAD it also notes the function.
 pub(crate) fn register(
     lua: &Lua,
-    run: &Run,
+    run: &RunState,
     args: &[Value],
 ) -> mlua::Result<(LuaString, Function)> {
     let Arguments { name, callback, description, flags } = match args {
@@ -138,7 +138,7 @@ pub(crate) fn register(
 
 fn note(
     lua: &Lua,
-    run: &Run,
+    run: &RunState,
     name: &[u8],
     description: Option<&[u8]>,
     flags: Flags,
@@ -163,7 +163,7 @@ fn note(
     }
 }
 
-fn named(lua: &Lua, run: &Run, table: &Table) -> mlua::Result<Arguments> {
+fn named(lua: &Lua, run: &RunState, table: &Table) -> mlua::Result<Arguments> {
     run.meter.charge(lua, TABLE_STEPS)?;
     let mut found = Arguments::default();
     for pair in table.pairs::<Value, Value>() {
@@ -197,7 +197,7 @@ fn function(value: &Value, what: &str) -> mlua::Result<Function> {
     value.as_function().cloned().ok_or_else(wrong)
 }
 
-fn flags(lua: &Lua, run: &Run, value: &Value) -> mlua::Result<Flags> {
+fn flags(lua: &Lua, run: &RunState, value: &Value) -> mlua::Result<Flags> {
     let names = value.as_table().ok_or_else(|| {
         error(
             "flags argument to redis.register_function must be a table representing function flags",

@@ -12,8 +12,8 @@ use std::cell::{Cell, RefCell};
 
 use mlua::{Function, LightUserData, Lua, LuaString};
 
-use crate::failure::Raised;
-use crate::host::Halt;
+use crate::failure::RaisedError;
+use crate::host::StopReason;
 
 /// The work between two calls of `Host::go_on`, in steps of about one nanosecond.
 pub const QUESTION_STEPS: usize = 32 * 1024;
@@ -69,7 +69,7 @@ impl Request {
 /// Why a script has ended in a way that it can't catch.
 #[derive(Clone, Debug)]
 pub(crate) enum AbortReason {
-    Halted(Halt),
+    Halted(StopReason),
     TooDeep,
     OutOfSteps,
 }
@@ -136,13 +136,13 @@ impl Meter {
     }
 
     /// Ends the script with the host's reason `halt`, and returns the error that unwinds it.
-    pub(crate) fn halt(&self, halt: Halt) -> mlua::Error {
+    pub(crate) fn halt(&self, halt: StopReason) -> mlua::Error {
         self.end.replace(Some(AbortReason::Halted(halt)));
-        Raised::Halted.into()
+        RaisedError::Halted.into()
     }
 
     pub(crate) fn unless_ended(&self) -> mlua::Result<()> {
-        if self.end.borrow().is_some() { Err(Raised::Halted.into()) } else { Ok(()) }
+        if self.end.borrow().is_some() { Err(RaisedError::Halted.into()) } else { Ok(()) }
     }
 
     /// Charges the instructions between two calls of Lua's hook.
@@ -178,7 +178,7 @@ impl Meter {
         if bytes <= limit {
             self.collect(lua)?;
         }
-        if fits() { Ok(()) } else { Err(Raised::no_memory().into()) }
+        if fits() { Ok(()) } else { Err(RaisedError::no_memory().into()) }
     }
 
     /// Copies `bytes` into the VM.

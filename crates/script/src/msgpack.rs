@@ -6,10 +6,10 @@ use mlua::{Lua, LuaString, Table, Value, Variadic};
 use quorate_api::limits::ENTRY_BYTES_MAX;
 
 use crate::convert::truncated;
-use crate::failure::{Raised, number};
+use crate::failure::{RaisedError, number};
 use crate::meter::{Meter, TABLE_STEPS, VALUE_STEPS, unlimited};
 use crate::pack::RESULTS_MAX;
-use crate::run::Run;
+use crate::run::RunState;
 
 /// The size of the longest encoded number, which also exceeds the longest header.
 const HEAD_BYTES_MAX: usize = 9;
@@ -24,17 +24,18 @@ const SHORT_BYTES: usize = 16 * 1024;
 const UNPACKED_BYTES_PER_BYTE: usize = 256;
 
 /// Creates the `cmsgpack` library table.
-pub(crate) fn library(lua: &Lua, run: &Rc<Run>) -> mlua::Result<Table> {
+pub(crate) fn library(lua: &Lua, run: &Rc<RunState>) -> mlua::Result<Table> {
     let library = lua.create_table()?;
     library.set("pack", run.function(lua, pack)?)?;
-    let all = |lua: &Lua, run: &Run, args: &[Value]| unpack((lua, run), args, "unpack", None, 0.0);
+    let all =
+        |lua: &Lua, run: &RunState, args: &[Value]| unpack((lua, run), args, "unpack", None, 0.0);
     library.set("unpack", run.function(lua, all)?)?;
-    let one = |lua: &Lua, run: &Run, args: &[Value]| {
+    let one = |lua: &Lua, run: &RunState, args: &[Value]| {
         let from = optional(lua, args, 1, "unpack_one")?;
         unpack((lua, run), args, "unpack_one", Some(1.0), from)
     };
     library.set("unpack_one", run.function(lua, one)?)?;
-    let some = |lua: &Lua, run: &Run, args: &[Value]| {
+    let some = |lua: &Lua, run: &RunState, args: &[Value]| {
         let limit = number(lua, args.get(1).unwrap_or(&Value::Nil), 2, "unpack_limit")?;
         let from = optional(lua, args, 2, "unpack_limit")?;
         unpack((lua, run), args, "unpack_limit", Some(limit), from)
@@ -54,9 +55,9 @@ fn optional(lua: &Lua, args: &[Value], position: usize, function: &str) -> mlua:
     }
 }
 
-fn pack(lua: &Lua, run: &Run, args: &[Value]) -> mlua::Result<LuaString> {
+fn pack(lua: &Lua, run: &RunState, args: &[Value]) -> mlua::Result<LuaString> {
     if args.is_empty() {
-        return Err(Raised::argument(lua, 0, "pack", "MessagePack pack needs input."));
+        return Err(RaisedError::argument(lua, 0, "pack", "MessagePack pack needs input."));
     }
     let mut out = Vec::new();
     for value in args {
@@ -66,7 +67,7 @@ fn pack(lua: &Lua, run: &Run, args: &[Value]) -> mlua::Result<LuaString> {
 }
 
 fn put(
-    (lua, run): (&Lua, &Run),
+    (lua, run): (&Lua, &RunState),
     out: &mut Vec<u8>,
     value: &Value,
     depth: usize,
@@ -74,7 +75,7 @@ fn put(
     run.meter.reserve(lua, out, HEAD_BYTES_MAX)?;
     // Small tables that contain each other repeatedly can make a huge output.
     if out.len() > ENTRY_BYTES_MAX {
-        return Err(Raised::text(lua, "the packed values are too large"));
+        return Err(RaisedError::text(lua, "the packed values are too large"));
     }
     match value {
         Value::String(text) => {
@@ -145,7 +146,12 @@ fn put_double(out: &mut Vec<u8>, number: f64) {
     }
 }
 
-fn put_table(at: (&Lua, &Run), out: &mut Vec<u8>, table: &Table, depth: usize) -> mlua::Result<()> {
+fn put_table(
+    at: (&Lua, &RunState),
+    out: &mut Vec<u8>,
+    table: &Table,
+    depth: usize,
+) -> mlua::Result<()> {
     let (lua, run) = at;
     run.meter.charge(lua, TABLE_STEPS)?;
     let (mut count, mut last, mut is_list) = (0, 0, true);
@@ -176,7 +182,7 @@ fn put_table(at: (&Lua, &Run), out: &mut Vec<u8>, table: &Table, depth: usize) -
 /// Unpacks all values of a string. With `limit` it unpacks at most that many, and also returns the
 /// next offset (-1 at the end).
 fn unpack(
-    (lua, run): (&Lua, &Run),
+    (lua, run): (&Lua, &RunState),
     args: &[Value],
     function: &str,
     limit: Option<f64>,
@@ -185,7 +191,12 @@ fn unpack(
     let given = args.first().cloned().unwrap_or(Value::Nil);
     let Some(text) = lua.coerce_string(given.clone())? else {
         let kind = if args.is_empty() { "no value" } else { given.type_name() };
-        return Err(Raised::argument(lua, 1, function, &format!("string expected, got {kind}")));
+        return Err(RaisedError::argument(
+            lua,
+            1,
+            function,
+            &format!("string expected, got {kind}"),
+        ));
     };
     let text = text.as_bytes();
     let all = limit.is_none_or(|limit| limit == 0.0 && from == 0.0);
@@ -194,10 +205,10 @@ fn unpack(
     let (Ok(limit), Ok(start)) = (usize::try_from(limit), usize::try_from(truncated(from))) else {
         let text =
             format!("Invalid request to unpack with offset of {from} and limit of {length}.");
-        return Err(Raised::text(lua, text));
+        return Err(RaisedError::text(lua, text));
     };
     let Some(rest) = text.get(start..) else {
-        return Err(Raised::text(
+        return Err(RaisedError::text(
             lua,
             format!("Start offset {start} greater than input length {length}."),
         ));
@@ -207,7 +218,7 @@ fn unpack(
     while !reader.rest.is_empty() && values.len() < limit {
         if values.len() >= RESULTS_MAX {
             let text = "too many return values at once; use unpack_one or unpack_limit instead.";
-            return Err(Raised::text(lua, format!("stack overflow ({text})")));
+            return Err(RaisedError::text(lua, format!("stack overflow ({text})")));
         }
         values.push(reader.outermost()?);
     }
@@ -228,7 +239,7 @@ struct Reader<'a> {
 impl<'a> Reader<'a> {
     fn take(&mut self, count: usize) -> mlua::Result<&'a [u8]> {
         let Some((taken, rest)) = self.rest.split_at_checked(count) else {
-            return Err(Raised::text(self.lua, "Missing bytes in input."));
+            return Err(RaisedError::text(self.lua, "Missing bytes in input."));
         };
         self.rest = rest;
         Ok(taken)
@@ -258,7 +269,10 @@ impl<'a> Reader<'a> {
     #[allow(clippy::cast_precision_loss, reason = "Lua has doubles only")]
     fn value(&mut self, depth: usize) -> mlua::Result<Value> {
         if depth > UNPACK_DEPTH_MAX {
-            return Err(Raised::text(self.lua, "stack overflow (too many tables within tables)"));
+            return Err(RaisedError::text(
+                self.lua,
+                "stack overflow (too many tables within tables)",
+            ));
         }
         self.meter.charge(self.lua, 2 * VALUE_STEPS)?;
         let [tag] = self.array()?;
@@ -294,7 +308,7 @@ impl<'a> Reader<'a> {
             }
             0xE0..=0xFF => Value::Integer(i64::from(tag.cast_signed())),
             0xC1 | 0xC4..=0xC9 | 0xD4..=0xD8 => {
-                return Err(Raised::text(self.lua, "Bad data format in input."));
+                return Err(RaisedError::text(self.lua, "Bad data format in input."));
             }
         })
     }

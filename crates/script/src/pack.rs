@@ -6,12 +6,12 @@ use std::rc::Rc;
 use mlua::{Lua, LuaString, Table, Value, Variadic};
 use quorate_api::limits::VALUE_BYTES_MAX;
 
-use crate::failure::Raised;
+use crate::failure::RaisedError;
 use crate::meter::{Meter, VALUE_STEPS};
-use crate::run::Run;
+use crate::run::RunState;
 
 /// Creates the `struct` library table.
-pub(crate) fn library(lua: &Lua, run: &Rc<Run>) -> mlua::Result<Table> {
+pub(crate) fn library(lua: &Lua, run: &Rc<RunState>) -> mlua::Result<Table> {
     let library = lua.create_table()?;
     library.set("pack", run.function(lua, pack)?)?;
     library.set("unpack", run.function(lua, unpack)?)?;
@@ -48,7 +48,7 @@ struct Format<'a> {
 }
 
 impl<'a> Format<'a> {
-    fn new(lua: &'a Lua, run: &'a Run, function: &'static str, rest: &'a [u8]) -> Self {
+    fn new(lua: &'a Lua, run: &'a RunState, function: &'static str, rest: &'a [u8]) -> Self {
         Self { lua, meter: &run.meter, function, rest, big_endian: false, alignment: 1 }
     }
 
@@ -63,7 +63,7 @@ impl<'a> Format<'a> {
         }
         let number = std::str::from_utf8(digits).ok().and_then(|digits| digits.parse::<i32>().ok());
         let number = number.and_then(|number| usize::try_from(number).ok());
-        number.ok_or_else(|| Raised::text(self.lua, "integral size overflow"))
+        number.ok_or_else(|| RaisedError::text(self.lua, "integral size overflow"))
     }
 
     /// The next item, its size, and the padding that aligns it after `length` bytes.
@@ -83,7 +83,7 @@ impl<'a> Format<'a> {
                         let text = format!(
                             "integral size {bytes} is larger than limit of {INTEGER_BYTES_MAX}"
                         );
-                        return Err(Raised::text(self.lua, text));
+                        return Err(RaisedError::text(self.lua, text));
                     }
                     integer(bytes)
                 }
@@ -114,13 +114,13 @@ impl<'a> Format<'a> {
                 let alignment = self.number(8)?;
                 if !alignment.is_power_of_two() {
                     let text = format!("alignment {alignment} is not a power of 2");
-                    return Err(Raised::text(self.lua, text));
+                    return Err(RaisedError::text(self.lua, text));
                 }
                 self.alignment = alignment;
             }
             other => {
                 let text = format!("invalid format option '{}'", char::from(other));
-                return Err(Raised::argument(self.lua, 1, self.function, &text));
+                return Err(RaisedError::argument(self.lua, 1, self.function, &text));
             }
         }
         Ok(())
@@ -141,7 +141,7 @@ fn text(lua: &Lua, args: &[Value], position: usize, function: &str) -> mlua::Res
         return Ok(text);
     }
     let kind = if args.len() <= position { "no value" } else { given.type_name() };
-    Err(Raised::argument(lua, position + 1, function, &format!("string expected, got {kind}")))
+    Err(RaisedError::argument(lua, position + 1, function, &format!("string expected, got {kind}")))
 }
 
 fn number(lua: &Lua, args: &[Value], position: usize, function: &str) -> mlua::Result<f64> {
@@ -150,10 +150,10 @@ fn number(lua: &Lua, args: &[Value], position: usize, function: &str) -> mlua::R
         return Ok(number);
     }
     let kind = if args.len() <= position { "no value" } else { given.type_name() };
-    Err(Raised::argument(lua, position + 1, function, &format!("number expected, got {kind}")))
+    Err(RaisedError::argument(lua, position + 1, function, &format!("number expected, got {kind}")))
 }
 
-fn pack(lua: &Lua, run: &Run, args: &[Value]) -> mlua::Result<LuaString> {
+fn pack(lua: &Lua, run: &RunState, args: &[Value]) -> mlua::Result<LuaString> {
     const NAME: &str = "pack";
     let template = text(lua, args, 0, NAME)?.as_bytes();
     let mut format = Format::new(lua, run, NAME, &template);
@@ -161,7 +161,7 @@ fn pack(lua: &Lua, run: &Run, args: &[Value]) -> mlua::Result<LuaString> {
     let mut position = 1;
     while let Some((item, size, padding)) = format.next(out.len())? {
         if out.len() + size > VALUE_BYTES_MAX {
-            return Err(Raised::text(lua, "the string is too large"));
+            return Err(RaisedError::text(lua, "the string is too large"));
         }
         run.meter.reserve(lua, &mut out, padding + size.min(INTEGER_BYTES_MAX))?;
         out.resize(out.len() + padding, 0);
@@ -189,7 +189,7 @@ fn pack(lua: &Lua, run: &Run, args: &[Value]) -> mlua::Result<LuaString> {
                 let text = text(lua, args, position, NAME)?.as_bytes();
                 let wanted = if size == 0 { text.len() } else { size };
                 let Some(text) = text.get(..wanted) else {
-                    return Err(Raised::argument(lua, position + 2, NAME, "string too short"));
+                    return Err(RaisedError::argument(lua, position + 2, NAME, "string too short"));
                 };
                 run.meter.reserve(lua, &mut out, text.len() + 1)?;
                 out.extend_from_slice(text);
@@ -211,7 +211,7 @@ fn integer(number: f64) -> u64 {
     if number < 0.0 { crate::convert::truncated(number).cast_unsigned() } else { number as u64 }
 }
 
-fn unpack(lua: &Lua, run: &Run, args: &[Value]) -> mlua::Result<Variadic<Value>> {
+fn unpack(lua: &Lua, run: &RunState, args: &[Value]) -> mlua::Result<Variadic<Value>> {
     const NAME: &str = "unpack";
     let template = text(lua, args, 0, NAME)?.as_bytes();
     let data = text(lua, args, 1, NAME)?.as_bytes();
@@ -223,19 +223,19 @@ fn unpack(lua: &Lua, run: &Run, args: &[Value]) -> mlua::Result<Variadic<Value>>
     let Some(mut at) =
         usize::try_from(crate::convert::truncated(from)).ok().and_then(|from| from.checked_sub(1))
     else {
-        return Err(Raised::argument(lua, 3, NAME, "offset must be 1 or greater"));
+        return Err(RaisedError::argument(lua, 3, NAME, "offset must be 1 or greater"));
     };
-    let short = || Raised::argument(lua, 2, NAME, "data string too short");
+    let short = || RaisedError::argument(lua, 2, NAME, "data string too short");
     let mut format = Format::new(lua, run, NAME, &template);
     let mut values = Vec::new();
     while let Some((item, mut size, padding)) = format.next(at)? {
         if values.len() >= RESULTS_MAX {
-            return Err(Raised::text(lua, "stack overflow (too many results)"));
+            return Err(RaisedError::text(lua, "stack overflow (too many results)"));
         }
         at += padding;
         if item == Item::Text && size == 0 {
             let Some(Value::Number(given)) = values.pop() else {
-                return Err(Raised::text(lua, "format 'c0' needs a previous size"));
+                return Err(RaisedError::text(lua, "format 'c0' needs a previous size"));
             };
             size = usize::try_from(crate::convert::truncated(given)).map_err(|_| short())?;
         }
@@ -256,7 +256,7 @@ fn unpack(lua: &Lua, run: &Run, args: &[Value]) -> mlua::Result<Variadic<Value>>
             Item::Text => values.push(Value::String(run.meter.string(lua, bytes)?)),
             Item::Line => {
                 let Some(end) = memchr::memchr(0, rest) else {
-                    return Err(Raised::text(lua, "unfinished string in data"));
+                    return Err(RaisedError::text(lua, "unfinished string in data"));
                 };
                 let line = rest.get(..end).unwrap_or_default();
                 values.push(Value::String(run.meter.string(lua, line)?));
@@ -280,7 +280,7 @@ fn read(bytes: &[u8], signed: bool) -> f64 {
     if signed && unused < 64 { (low.cast_signed() << unused >> unused) as f64 } else { low as f64 }
 }
 
-fn size(lua: &Lua, run: &Run, args: &[Value]) -> mlua::Result<usize> {
+fn size(lua: &Lua, run: &RunState, args: &[Value]) -> mlua::Result<usize> {
     const NAME: &str = "size";
     let template = text(lua, args, 0, NAME)?.as_bytes();
     let mut format = Format::new(lua, run, NAME, &template);
@@ -288,10 +288,10 @@ fn size(lua: &Lua, run: &Run, args: &[Value]) -> mlua::Result<usize> {
     while let Some((item, size, padding)) = format.next(length)? {
         match item {
             Item::Line => {
-                return Err(Raised::argument(lua, 1, NAME, "option 's' has no fixed size"));
+                return Err(RaisedError::argument(lua, 1, NAME, "option 's' has no fixed size"));
             }
             Item::Text if size == 0 => {
-                return Err(Raised::argument(lua, 1, NAME, "option 'c0' has no fixed size"));
+                return Err(RaisedError::argument(lua, 1, NAME, "option 'c0' has no fixed size"));
             }
             _ => length += padding + size,
         }

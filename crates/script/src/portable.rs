@@ -14,7 +14,7 @@ use mlua::{HookTriggers, Lua, LuaOptions, StdLib, VmState};
 use quorate_api::Reply;
 use quorate_api::functions::Library;
 
-use crate::{CompiledLibraries, Halt, Host, Interpreter, Limits, LogLevel, library};
+use crate::{CompiledLibraries, Host, Interpreter, Limits, LogLevel, StopReason, library};
 
 /// The maximum number of instruction rounds for top-level code, which is more than Quorate allows.
 const ROUNDS_MAX: u32 = 1000;
@@ -46,12 +46,12 @@ if not has_functions then return "it registers no function there" end
 /// A Redis or Valkey release, identified by its major and minor version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[expect(missing_docs, reason = "their names")]
-pub enum Server {
+pub enum ServerVersion {
     Redis(u8, u8),
     Valkey(u8, u8),
 }
 
-impl std::fmt::Display for Server {
+impl std::fmt::Display for ServerVersion {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
             Self::Redis(major, minor) => write!(f, "Redis {major}.{minor}"),
@@ -60,7 +60,7 @@ impl std::fmt::Display for Server {
     }
 }
 
-impl Server {
+impl ServerVersion {
     /// Why this server would not load `code`, which Quorate has loaded. `None` if it would.
     #[must_use]
     pub fn refusal(self, code: &[u8]) -> Option<String> {
@@ -106,22 +106,22 @@ impl Server {
 pub fn load(code: &[u8]) -> Result<Library, String> {
     let (code, compiled) = (Bytes::copy_from_slice(code), CompiledLibraries::default());
     let mut interpreter = Interpreter::new(Limits::default());
-    match interpreter.session(|session| session.load(&code, &compiled, NoStore).0) {
+    match interpreter.session(|session| session.load(&code, &compiled, NullHost).0) {
         Ok(Ok(library)) => Ok(library),
-        Ok(Err(error)) | Err(Halt::Exceeded(error)) => Err(error.message.to_string()),
+        Ok(Err(error)) | Err(StopReason::Exceeded(error)) => Err(error.message.to_string()),
         Err(halt) => Err(format!("its top level was stopped: {halt:?}")),
     }
 }
 
 /// The host for a library's top-level code, which cannot call commands.
-struct NoStore;
+struct NullHost;
 
-impl Host for NoStore {
-    fn call(&mut self, _: &[Bytes]) -> Result<Reply, Halt> {
-        Err(Halt::Engine("there is no store".to_owned()))
+impl Host for NullHost {
+    fn call(&mut self, _: &[Bytes]) -> Result<Reply, StopReason> {
+        Err(StopReason::Engine("there is no store".to_owned()))
     }
 
-    fn go_on(&mut self) -> Result<(), Halt> {
+    fn go_on(&mut self) -> Result<(), StopReason> {
         Ok(())
     }
 

@@ -7,13 +7,13 @@ use std::rc::Rc;
 use mlua::{Function, IntoLuaMulti, Lua, Value, Variadic};
 
 use crate::json::settings::Settings;
-use crate::library::Registered;
+use crate::library::Registrations;
 use crate::meter::{CALL_STEPS, Meter, VALUE_STEPS};
 use crate::random::Random;
 
 /// The state of the running script that native functions need.
 #[derive(Default)]
-pub(crate) struct Run {
+pub(crate) struct RunState {
     pub(crate) meter: Meter,
     pub(crate) resp3: Cell<bool>,
     pub(crate) random: Cell<Random>,
@@ -21,10 +21,10 @@ pub(crate) struct Run {
     pub(crate) failure: RefCell<Option<(Vec<u8>, Option<String>)>>,
     pub(crate) json: Rc<Cell<Settings>>,
     /// The functions registered so far. `Some` only during FUNCTION LOAD.
-    pub(crate) registered: RefCell<Option<Registered>>,
+    pub(crate) registered: RefCell<Option<Registrations>>,
 }
 
-impl Run {
+impl RunState {
     /// Starts a script whose random numbers follow from `seed`.
     pub(crate) fn begin(&self, seed: u64) {
         self.json.set(Settings::default());

@@ -7,10 +7,10 @@ use mlua::chunk::ChunkMode;
 use mlua::{Function, Lua, LuaOptions, MultiValue, StdLib, Table, Value};
 
 use crate::calls;
-use crate::failure::{self, Raised, SANDBOX_NAME, number};
+use crate::failure::{self, RaisedError, SANDBOX_NAME, number};
 use crate::json::Cjson;
 use crate::meter::Request;
-use crate::run::Run;
+use crate::run::RunState;
 use crate::{bits, json, library, msgpack, pack, text};
 
 /// The cost of raising and catching an error. mlua builds a traceback for each error from Rust.
@@ -45,7 +45,7 @@ impl Sandbox {
 }
 
 /// A new VM, and the functions that run scripts in it.
-pub(crate) fn open(run: &Rc<Run>) -> mlua::Result<(Lua, Sandbox)> {
+pub(crate) fn open(run: &Rc<RunState>) -> mlua::Result<(Lua, Sandbox)> {
     let libraries = StdLib::TABLE | StdLib::STRING | StdLib::MATH | StdLib::OS;
     let lua = Lua::new_with(libraries, LuaOptions::default())?;
     let globals = lua.globals();
@@ -62,7 +62,7 @@ pub(crate) fn open(run: &Rc<Run>) -> mlua::Result<(Lua, Sandbox)> {
     Ok((lua, Sandbox { start, compile, load, call, globals, view }))
 }
 
-fn natives(lua: &Lua, run: &Rc<Run>) -> mlua::Result<Table> {
+fn natives(lua: &Lua, run: &Rc<RunState>) -> mlua::Result<Table> {
     let native = lua.create_table()?;
     native.set("QUIETLY", Request::Quietly.marker())?;
     native.set("LOG", Request::Log.marker())?;
@@ -82,9 +82,9 @@ fn natives(lua: &Lua, run: &Rc<Run>) -> mlua::Result<Table> {
     ];
     native.set("libraries", lua.create_table_from(libraries)?)?;
     catching(lua, run, &native)?;
-    let digest = |lua: &Lua, run: &Run, args: &[Value]| {
+    let digest = |lua: &Lua, run: &RunState, args: &[Value]| {
         let [given] = args else {
-            return Err(Raised::Reply(b"ERR wrong number of arguments".to_vec()).into());
+            return Err(RaisedError::Reply(b"ERR wrong number of arguments".to_vec()).into());
         };
         let text = lua.coerce_string(given.clone())?.map(|text| text.as_bytes());
         let text = text.as_deref().unwrap_or_default();
@@ -92,8 +92,8 @@ fn natives(lua: &Lua, run: &Rc<Run>) -> mlua::Result<Table> {
         lua.create_string(crate::sha1_hex(text))
     };
     native.set("sha1hex", run.function(lua, digest)?)?;
-    let setresp = |lua: &Lua, run: &Run, args: &[Value]| {
-        let fail = |text: &str| Err(Raised::Reply(format!("ERR {text}").into()).into());
+    let setresp = |lua: &Lua, run: &RunState, args: &[Value]| {
+        let fail = |text: &str| Err(RaisedError::Reply(format!("ERR {text}").into()).into());
         let [version] = args else {
             return fail("redis.setresp() requires one argument.");
         };
@@ -113,17 +113,17 @@ fn natives(lua: &Lua, run: &Rc<Run>) -> mlua::Result<Table> {
 }
 
 /// Converts errors when a script catches them, or ends with them.
-fn catching(lua: &Lua, run: &Rc<Run>, native: &Table) -> mlua::Result<()> {
+fn catching(lua: &Lua, run: &Rc<RunState>, native: &Table) -> mlua::Result<()> {
     // For `pcall`, which also extracts the text from a table.
     let at = Rc::clone(run);
     let plain = move |lua: &Lua, value: Value| {
         at.meter.charge(lua, ERROR_STEPS)?;
         match value {
             Value::Error(error) => match failure::raised(&error) {
-                Raised::Reply(text) | Raised::Text(text) => {
+                RaisedError::Reply(text) | RaisedError::Text(text) => {
                     lua.create_string(text).map(Value::String)
                 }
-                halted @ Raised::Halted => Err(halted.into()),
+                halted @ RaisedError::Halted => Err(halted.into()),
             },
             Value::Table(table) => match table.raw_get::<Value>("err")? {
                 text @ (Value::String(_) | Value::Integer(_) | Value::Number(_)) => Ok(text),
@@ -139,13 +139,13 @@ fn catching(lua: &Lua, run: &Rc<Run>, native: &Table) -> mlua::Result<()> {
         at.meter.charge(lua, ERROR_STEPS)?;
         let Value::Error(error) = value else { return Ok(value) };
         match failure::raised(&error) {
-            Raised::Reply(text) => {
+            RaisedError::Reply(text) => {
                 let table = lua.create_table()?;
                 table.raw_set("err", lua.create_string(text)?)?;
                 Ok(Value::Table(table))
             }
-            Raised::Text(text) => lua.create_string(text).map(Value::String),
-            halted @ Raised::Halted => Err(halted.into()),
+            RaisedError::Text(text) => lua.create_string(text).map(Value::String),
+            halted @ RaisedError::Halted => Err(halted.into()),
         }
     };
     native.set("raised", lua.create_function(raised)?)?;
@@ -161,8 +161,8 @@ fn catching(lua: &Lua, run: &Rc<Run>, native: &Table) -> mlua::Result<()> {
 }
 
 /// `math.random` and `math.randomseed`, as Redis has them.
-fn random(lua: &Lua, run: &Rc<Run>, math: &Table) -> mlua::Result<()> {
-    let random = |lua: &Lua, run: &Run, args: &[Value]| {
+fn random(lua: &Lua, run: &Rc<RunState>, math: &Table) -> mlua::Result<()> {
+    let random = |lua: &Lua, run: &RunState, args: &[Value]| {
         let mut random = run.random.get();
         let fraction = random.fraction();
         run.random.set(random);
@@ -171,7 +171,7 @@ fn random(lua: &Lua, run: &Rc<Run>, math: &Table) -> mlua::Result<()> {
             number(lua, &given, position + 1, "random")
         };
         let empty =
-            |position: usize| Raised::argument(lua, position, "random", "interval is empty");
+            |position: usize| RaisedError::argument(lua, position, "random", "interval is empty");
         match args.len() {
             0 => Ok(fraction),
             1 => match bound(0)? {
@@ -182,7 +182,7 @@ fn random(lua: &Lua, run: &Rc<Run>, math: &Table) -> mlua::Result<()> {
                 (low, high) if low <= high => Ok((fraction * (high - low + 1.0)).floor() + low),
                 _ => Err(empty(2)),
             },
-            _ => Err(Raised::text(lua, "wrong number of arguments")),
+            _ => Err(RaisedError::text(lua, "wrong number of arguments")),
         }
     };
     math.set("random", run.function(lua, random)?)?;

@@ -7,11 +7,11 @@ use std::rc::Rc;
 use mlua::{Lua, LuaString, Table, Value, Variadic};
 
 use crate::convert::truncated;
-use crate::failure::{Raised, number};
+use crate::failure::{RaisedError, number};
 use crate::meter::Meter;
 use crate::number::general;
 use crate::pattern::{CaptureValue, Failure, Matcher};
-use crate::run::Run;
+use crate::run::RunState;
 
 /// The cost of one step of the pattern matcher, in the meter's steps.
 const MATCHER_STEPS: usize = 5;
@@ -20,11 +20,11 @@ const RESULTS_MAX: usize = 7997;
 
 /// Adds the functions to `string` and `table`, and the helpers from which `sandbox.lua` builds
 /// `string.gsub` and `string.gmatch`.
-pub(crate) fn extend(lua: &Lua, run: &Rc<Run>, native: &Table) -> mlua::Result<()> {
+pub(crate) fn extend(lua: &Lua, run: &Rc<RunState>, native: &Table) -> mlua::Result<()> {
     let add = |to: &Table,
                name: &'static str,
                function: fn(&Call<'_>) -> mlua::Result<Variadic<Value>>| {
-        let function = move |lua: &Lua, run: &Run, args: &[Value]| {
+        let function = move |lua: &Lua, run: &RunState, args: &[Value]| {
             function(&Call { lua, meter: &run.meter, name, args })
         };
         to.set(name, run.function(lua, function)?)
@@ -61,7 +61,7 @@ impl Call<'_> {
     fn wrong(&self, position: usize, expected: &str) -> mlua::Error {
         let kind = self.args.get(position).map_or("no value", kind);
         let why = format!("{expected} expected, got {kind}");
-        Raised::argument(self.lua, position + 1, self.name, &why)
+        RaisedError::argument(self.lua, position + 1, self.name, &why)
     }
 
     fn string(&self, bytes: &[u8]) -> mlua::Result<Value> {
@@ -85,7 +85,7 @@ impl Call<'_> {
 
     fn failed(&self, failure: Failure<mlua::Error>) -> mlua::Error {
         match failure {
-            Failure::Pattern(why) => Raised::text(self.lua, why),
+            Failure::Pattern(why) => RaisedError::text(self.lua, why),
             Failure::Stopped(error) => error,
         }
     }
@@ -180,7 +180,7 @@ fn bytes(call: &Call<'_>) -> mlua::Result<Variadic<Value>> {
     let index = |at: i64| usize::try_from(at).unwrap_or_default();
     let bytes = text.get(index(first - 1)..index(last)).unwrap_or_default();
     if bytes.len() > RESULTS_MAX {
-        return Err(Raised::text(call.lua, "stack overflow (string slice too long)"));
+        return Err(RaisedError::text(call.lua, "stack overflow (string slice too long)"));
     }
     call.meter.charge(call.lua, 16 * bytes.len())?;
     Ok(bytes.iter().map(|byte| Value::Integer(i64::from(*byte))).collect())
@@ -221,7 +221,7 @@ fn join(call: &Call<'_>) -> mlua::Result<Variadic<Value>> {
                 let kind = kind(&other);
                 let why =
                     format!("invalid value ({kind}) at index {position} in table for 'concat'");
-                return Err(Raised::text(call.lua, why));
+                return Err(RaisedError::text(call.lua, why));
             }
         };
         call.meter.charge(call.lua, 30 * number.len())?;
@@ -234,7 +234,12 @@ fn join(call: &Call<'_>) -> mlua::Result<Variadic<Value>> {
 fn substitute(call: &Call<'_>) -> mlua::Result<Variadic<Value>> {
     let (text, pattern, by) = (call.text(0)?, call.text(1)?, call.args.get(2));
     let Some(by) = by.map(|by| call.lua.coerce_string(by.clone())).transpose()?.flatten() else {
-        return Err(Raised::argument(call.lua, 3, call.name, "string/function/table expected"));
+        return Err(RaisedError::argument(
+            call.lua,
+            3,
+            call.name,
+            "string/function/table expected",
+        ));
     };
     let (text, pattern, by) = (text.as_bytes(), pattern.as_bytes(), by.as_bytes());
     let limit = call.number(3, i64::MAX)?;
@@ -286,7 +291,7 @@ fn insert(
                 Some(CaptureValue::Position(at)) => {
                     call.append(out, Some(at.to_string().as_bytes()))?;
                 }
-                None => return Err(Raised::text(call.lua, "invalid capture index")),
+                None => return Err(RaisedError::text(call.lua, "invalid capture index")),
             },
             other => call.append(out, Some(&[other.copied().unwrap_or(0)]))?,
         }

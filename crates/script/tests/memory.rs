@@ -8,15 +8,15 @@
 #[path = "all/support/mod.rs"]
 mod support;
 
-use quorate_script::{Halt, Interpreter, Limits};
-use support::{Keys, show};
+use quorate_script::{Interpreter, Limits, StopReason};
+use support::{MockHost, show};
 
 const MIB: usize = 1024 * 1024;
 const LIMITS: Limits = Limits::of_memory(8 * MIB);
 
 fn run(machine: &mut Interpreter, script: &str) -> String {
-    match machine.run(script.as_bytes(), &[], &[], &mut Keys::default()) {
-        Err(Halt::Exceeded(error)) => error.message.into_owned(),
+    match machine.run(script.as_bytes(), &[], &[], &mut MockHost::default()) {
+        Err(StopReason::Exceeded(error)) => error.message.into_owned(),
         ran => show(&ran.unwrap()),
     }
 }
@@ -76,12 +76,12 @@ fn nothing_is_copied_before_the_limit_is_checked() {
 fn arguments_and_code_count_towards_the_memory_limit() {
     let mut machine = Interpreter::new(Limits::of_memory(MIB));
     let args = [vec![b'x'; MIB].into()];
-    let ran = machine.run(b"return 1", &[], &args, &mut Keys::default());
-    assert!(matches!(ran, Err(Halt::Exceeded(_))), "{ran:?}");
+    let ran = machine.run(b"return 1", &[], &args, &mut MockHost::default());
+    assert!(matches!(ran, Err(StopReason::Exceeded(_))), "{ran:?}");
     let error = machine.check("a=1 ".repeat(100_000).as_bytes()).unwrap_err();
     assert!(error.message.contains("not enough memory"), "{error:?}");
     machine.set_limits(LIMITS);
-    let reply = machine.run(b"return #ARGV[1]", &[], &args, &mut Keys::default());
+    let reply = machine.run(b"return #ARGV[1]", &[], &args, &mut MockHost::default());
     assert_eq!(show(&reply.unwrap()), "1048576");
 }
 

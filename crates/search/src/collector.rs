@@ -8,11 +8,11 @@ use crate::folding::fold;
 use crate::limits::COLLECTED_BYTES_MAX;
 use crate::ranking::Ranking;
 use crate::search::{Direction, SortBy};
-use crate::sketch::Probe;
+use crate::sketch::QuerySketch;
 use crate::terms::encode_number;
-use crate::words::Texts;
+use crate::words::TextFields;
 use crate::work::VISIT_STEPS;
-use crate::{Document, Field, FieldKind, Search, Sortable, Statistics, Work, matching};
+use crate::{Document, Field, FieldKind, Search, Sortable, Statistics, WorkBudget, matching};
 
 /// One document in the reply to a search.
 #[derive(Clone, Debug, PartialEq)]
@@ -47,7 +47,7 @@ pub struct Collector<'a> {
     ranking: Option<Ranking<'a>>,
     best_score: f64,
     /// The vector of [`Search::vector_field`], and the largest distance that can match.
-    probe: Option<(Probe, f64)>,
+    probe: Option<(QuerySketch, f64)>,
 }
 
 impl<'a> Collector<'a> {
@@ -67,7 +67,8 @@ impl<'a> Collector<'a> {
             matches: 0,
             ranking: search.needs_scores().then(|| Ranking::new(search, statistics)),
             best_score: 0.0,
-            probe: required.and_then(|(_, vector, radius)| Some((Probe::new(vector)?, radius))),
+            probe: required
+                .and_then(|(_, vector, radius)| Some((QuerySketch::new(vector)?, radius))),
         }
     }
 
@@ -94,8 +95,8 @@ impl<'a> Collector<'a> {
         distance_min > radius.min(self.knn_distance_max())
     }
 
-    /// Returns whether the rows are final when a [`Walk`](crate::Walk) reaches `key`. In a walk of
-    /// numbers, `term` is the term of the posting.
+    /// Returns whether the rows are final when a [`ScanOrder`](crate::ScanOrder) reaches `key`. In
+    /// a walk of numbers, `term` is the term of the posting.
     pub fn is_final_at(&self, term: Option<&[u8]>, key: &[u8]) -> bool {
         let Some(worst) = self.worst() else { return self.capacity == 0 };
         let order = (worst.sort_value.as_deref(), worst.row.key.as_slice()).cmp(&(term, key));
@@ -123,9 +124,9 @@ impl<'a> Collector<'a> {
         &mut self,
         key: &[u8],
         document: &dyn Document,
-        work: &mut Work,
+        work: &mut WorkBudget,
     ) -> Result<bool, Error> {
-        let texts = &mut Texts::new(self.search.definition, document);
+        let texts = &mut TextFields::new(self.search.definition, document);
         let distance_max = self.knn_distance_max();
         let found = matching::evaluate(self.search, document, texts, distance_max, work)?;
         let Some(found) = found else { return Ok(false) };
@@ -198,7 +199,7 @@ impl<'a> Collector<'a> {
 fn sort_value(
     document: &dyn Document,
     field: &Field,
-    work: &mut Work,
+    work: &mut WorkBudget,
 ) -> Result<Option<Vec<u8>>, Error> {
     let Some(value) = document.values(field)?.next() else { return Ok(None) };
     if field.kind == FieldKind::Numeric {

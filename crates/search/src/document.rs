@@ -4,7 +4,7 @@ use std::borrow::Cow;
 
 use crate::arguments::parse_number;
 use crate::work::VISIT_STEPS;
-use crate::{Definition, Error, Field, FieldKind, VectorOptions, Work};
+use crate::{Definition, Error, Field, FieldKind, VectorOptions, WorkBudget};
 
 /// A hash or JSON document that a search can test.
 pub trait Document {
@@ -54,13 +54,13 @@ impl<'a> Value<'a> {
     }
 
     /// Returns the value as a string, and charges for one pass over the string.
-    pub(crate) fn string(self, work: &mut Work) -> Result<Option<&'a [u8]>, Error> {
+    pub(crate) fn string(self, work: &mut WorkBudget) -> Result<Option<&'a [u8]>, Error> {
         let string = self.as_string();
         work.charge(VISIT_STEPS + string.unwrap_or_default().len())?;
         Ok(string)
     }
 
-    pub(crate) fn number(self, work: &mut Work) -> Result<Option<f64>, Error> {
+    pub(crate) fn number(self, work: &mut WorkBudget) -> Result<Option<f64>, Error> {
         work.charge(VISIT_STEPS)?;
         match self {
             Self::Bytes(text) => {
@@ -78,7 +78,7 @@ pub(crate) fn vector<'a>(
     document: &'a dyn Document,
     field: &Field,
     options: VectorOptions,
-    work: &mut Work,
+    work: &mut WorkBudget,
 ) -> Result<Option<Cow<'a, [u8]>>, Error> {
     let mut encoded = Vec::new();
     for value in document.values(field)?.take(options.dimension + 1) {
@@ -97,7 +97,7 @@ pub(crate) fn vector<'a>(
 pub fn is_indexable(
     definition: &Definition,
     document: &dyn Document,
-    work: &mut Work,
+    work: &mut WorkBudget,
 ) -> Result<bool, Error> {
     are_valid(&mut definition.fields().iter(), document, work)
 }
@@ -106,7 +106,7 @@ pub fn is_indexable(
 pub(crate) fn are_valid(
     fields: &mut dyn Iterator<Item = &Field>,
     document: &dyn Document,
-    work: &mut Work,
+    work: &mut WorkBudget,
 ) -> Result<bool, Error> {
     for field in fields {
         work.charge(VISIT_STEPS)?;

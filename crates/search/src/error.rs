@@ -13,7 +13,8 @@ pub enum ErrorKind {
     Unsupported,
     /// The request exceeds one of the [limits](crate::limits).
     Limit,
-    /// The [work budget](crate::Work) is exhausted. The caller can retry with a larger budget.
+    /// The [work budget](crate::WorkBudget) is exhausted. The caller can retry with a larger
+    /// budget.
     Budget,
 }
 

@@ -5,7 +5,7 @@
 //! 1. parses a [`Search`] against the index's [`Definition`];
 //! 2. fills in the [`Statistics`] from which the scores are computed;
 //! 3. enumerates the keys under the index's prefixes, or only the candidates of [`Search::plan`];
-//! 4. offers each [`Document`] to a [`Collector`], which counts its [`Work`];
+//! 4. offers each [`Document`] to a [`Collector`], which counts its [`WorkBudget`];
 //! 5. loads the requested [`Content`] for the rows of the [`Results`].
 
 mod arguments;
@@ -37,9 +37,9 @@ pub use document::{Document, Value, Values, is_indexable};
 pub use error::{Error, ErrorKind};
 pub use plan::Plan;
 pub use ranking::Statistics;
-pub use search::{Content, ReturnField, Search, Walk, timeout_of};
+pub use search::{Content, ReturnField, ScanOrder, Search, timeout_of};
 pub use sketch::sketches;
 pub use tag::TagOptions;
 pub use terms::{Term, TermFormat, Terms, WORDS_POSITION, WordTerms, terms, word_terms};
 pub use vector::{Algorithm, Element, Metric, VectorOptions};
-pub use work::{Interrupt, Work};
+pub use work::{Interrupt, WorkBudget};

@@ -5,9 +5,9 @@ use std::ops::RangeBounds;
 use crate::pattern::{has_affix, occurrences};
 use crate::query::{Clause, TagSet, TextPattern};
 use crate::vector::QueryVector;
-use crate::words::Texts;
+use crate::words::TextFields;
 use crate::work::VISIT_STEPS;
-use crate::{Document, Error, Field, Search, Work, document, folding};
+use crate::{Document, Error, Field, Search, WorkBudget, document, folding};
 
 /// A document that matches the query.
 pub(crate) struct Match {
@@ -19,9 +19,9 @@ pub(crate) struct Match {
 pub(crate) fn evaluate(
     search: &Search<'_>,
     document: &dyn Document,
-    texts: &mut Texts<'_>,
+    texts: &mut TextFields<'_>,
     distance_max: f64,
-    work: &mut Work,
+    work: &mut WorkBudget,
 ) -> Result<Option<Match>, Error> {
     let mut matcher = Matcher { search, document, texts, work, distance: None };
     if !matcher.clause(&search.query.filter)? {
@@ -43,8 +43,8 @@ pub(crate) fn evaluate(
 struct Matcher<'a, 't> {
     search: &'a Search<'a>,
     document: &'a dyn Document,
-    texts: &'a mut Texts<'t>,
-    work: &'a mut Work,
+    texts: &'a mut TextFields<'t>,
+    work: &'a mut WorkBudget,
     /// The distance that the matching clauses have yielded so far.
     distance: Option<f64>,
 }

@@ -4,7 +4,7 @@ use crate::query::{Affix, TextPattern};
 use crate::text::{self, STEMMED_BYTES_MIN};
 use crate::words::Words;
 use crate::work::STEM_STEPS;
-use crate::{Error, Field, FieldKind, Work};
+use crate::{Error, Field, FieldKind, WorkBudget};
 
 /// The minimum length of a prefix, suffix or infix. A shorter one matches nothing, as with the
 /// default MINPREFIX of Redis.
@@ -31,7 +31,7 @@ pub(crate) fn occurrences(
     pattern: &TextPattern,
     field: &Field,
     words: &Words,
-    work: &mut Work,
+    work: &mut WorkBudget,
 ) -> Result<Occurrences, Error> {
     let is_stemmed = !matches!(field.kind, FieldKind::Text { no_stem: true, .. });
     let mut found = Occurrences::default();
@@ -72,7 +72,7 @@ pub(crate) fn occurrences(
     Ok(found)
 }
 
-fn count_phrase(phrase: &[Vec<u8>], words: &Words, work: &mut Work) -> Result<usize, Error> {
+fn count_phrase(phrase: &[Vec<u8>], words: &Words, work: &mut WorkBudget) -> Result<usize, Error> {
     let Some((first, others)) = phrase.split_first() else { return Ok(0) };
     let mut count = 0;
     let mut words = words.iter();
@@ -88,7 +88,7 @@ fn count_phrase(phrase: &[Vec<u8>], words: &Words, work: &mut Work) -> Result<us
 }
 
 /// Returns the stem under which Redis indexes a document's word, if any.
-pub(crate) fn stem_of(word: &[u8], work: &mut Work) -> Result<Option<Vec<u8>>, Error> {
+pub(crate) fn stem_of(word: &[u8], work: &mut WorkBudget) -> Result<Option<Vec<u8>>, Error> {
     if word.len() < STEMMED_BYTES_MIN {
         return Ok(None);
     }
@@ -96,7 +96,7 @@ pub(crate) fn stem_of(word: &[u8], work: &mut Work) -> Result<Option<Vec<u8>>, E
     Ok(Some(text::stem(word)))
 }
 
-pub(crate) fn has_stem(word: &[u8], stem: &[u8], work: &mut Work) -> Result<bool, Error> {
+pub(crate) fn has_stem(word: &[u8], stem: &[u8], work: &mut WorkBudget) -> Result<bool, Error> {
     Ok(text::may_have_stem(word, stem) && stem_of(word, work)?.as_deref() == Some(stem))
 }
 
@@ -104,7 +104,7 @@ pub(crate) fn has_affix(
     string: &[u8],
     affix: Affix,
     part: &[u8],
-    work: &mut Work,
+    work: &mut WorkBudget,
 ) -> Result<bool, Error> {
     work.charge(1)?;
     if part.len() < AFFIX_BYTES_MIN || part.len() > string.len() {

@@ -5,8 +5,10 @@ use std::collections::BTreeMap;
 use crate::error::quote;
 use crate::pattern::{has_stem, occurrences};
 use crate::query::{Clause, TextPattern};
-use crate::words::Texts;
-use crate::{Definition, Document, Error, Field, FieldKind, Search, Work, is_indexable, terms};
+use crate::words::TextFields;
+use crate::{
+    Definition, Document, Error, Field, FieldKind, Search, WorkBudget, is_indexable, terms,
+};
 
 /// BM25's `k1`, which limits the gain from repeating a word. Redis uses the same value.
 const SATURATION: f64 = 1.2;
@@ -85,9 +87,9 @@ impl Statistics {
         &mut self,
         definition: &Definition,
         document: &dyn Document,
-        work: &mut Work,
+        work: &mut WorkBudget,
     ) -> Result<(), Error> {
-        let mut texts = Texts::new(definition, document);
+        let mut texts = TextFields::new(definition, document);
         if texts.exceeds(COUNTED_BYTES_MAX, work)? || !is_indexable(definition, document, work)? {
             return Ok(());
         }
@@ -122,9 +124,9 @@ impl Statistics {
 /// Returns whether a document has `wanted` as a word or as a stem.
 fn contains(
     definition: &Definition,
-    texts: &mut Texts<'_>,
+    texts: &mut TextFields<'_>,
     wanted: &[u8],
-    work: &mut Work,
+    work: &mut WorkBudget,
 ) -> Result<bool, Error> {
     for field in definition.text_fields() {
         let words = texts.words(field, work)?;
@@ -183,7 +185,11 @@ impl<'a> Ranking<'a> {
     }
 
     /// Returns the score of a matching document. Without text clauses, every score is 1.
-    pub(crate) fn score(&self, texts: &mut Texts<'_>, work: &mut Work) -> Result<f64, Error> {
+    pub(crate) fn score(
+        &self,
+        texts: &mut TextFields<'_>,
+        work: &mut WorkBudget,
+    ) -> Result<f64, Error> {
         if self.clauses.is_empty() {
             return Ok(1.0);
         }
@@ -205,7 +211,11 @@ impl<'a> Ranking<'a> {
 
 impl ScoredClause<'_> {
     /// Counts the occurrences in all fields of the clause, each multiplied by its field's WEIGHT.
-    fn weighted_frequency(&self, texts: &mut Texts<'_>, work: &mut Work) -> Result<f64, Error> {
+    fn weighted_frequency(
+        &self,
+        texts: &mut TextFields<'_>,
+        work: &mut WorkBudget,
+    ) -> Result<f64, Error> {
         let mut frequency = 0.0;
         for field in self.fields {
             let FieldKind::Text { weight, .. } = field.kind else { continue };

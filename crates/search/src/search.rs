@@ -35,7 +35,7 @@ pub struct ReturnField {
 /// An order in which to offer documents to a search for `*`, so that the search can stop once its
 /// [rows are final](crate::Collector::is_final_at). The caller then supplies the total.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Walk {
+pub enum ScanOrder {
     /// The order of the keys.
     Keys,
     /// The order of a NUMERIC field's postings. Documents without a number are not among them.
@@ -155,16 +155,16 @@ impl<'a> Search<'a> {
     }
 
     /// Returns how to find the rows without reading all documents, if every document matches.
-    pub fn walk(&self, oldest: TermFormat) -> Option<Walk> {
+    pub fn walk(&self, oldest: TermFormat) -> Option<ScanOrder> {
         let matches_all =
             matches!(&self.query.filter, Clause::And(operands) if operands.is_empty());
         match self.sort_by {
             _ if !matches_all || self.query.knn.is_some() => None,
-            _ if self.count == 0 => Some(Walk::Keys),
-            SortBy::Key => Some(Walk::Keys),
+            _ if self.count == 0 => Some(ScanOrder::Keys),
+            SortBy::Key => Some(ScanOrder::Keys),
             SortBy::Field(field) if field.kind == FieldKind::Numeric => {
                 let is_descending = self.direction == Direction::Descending;
-                let walk = Walk::Numbers { field: field.position, is_descending };
+                let walk = ScanOrder::Numbers { field: field.position, is_descending };
                 terms::has_terms(field, oldest).then_some(walk)
             }
             SortBy::Field(_) | SortBy::Score | SortBy::Distance => None,

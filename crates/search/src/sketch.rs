@@ -14,7 +14,7 @@ use multiversion::multiversion;
 
 use crate::vector::{QueryVector, SAFE_SQUARED_NORMS, narrow};
 use crate::work::VISIT_STEPS;
-use crate::{Definition, Document, Error, FieldKind, Metric, VectorOptions, Work, document};
+use crate::{Definition, Document, Error, FieldKind, Metric, VectorOptions, WorkBudget, document};
 
 /// The error of an inner product, relative to the product of the norms. Rounding to 16 bits causes
 /// at most 2^-8. The rest covers the rounding in both sums at the largest dimension.
@@ -28,7 +28,7 @@ const LANES: usize = 32;
 pub fn sketches(
     definition: &Definition,
     document: &dyn Document,
-    work: &mut Work,
+    work: &mut WorkBudget,
 ) -> Result<Vec<(usize, Vec<u8>)>, Error> {
     let mut sketches = Vec::new();
     for field in definition.fields() {
@@ -64,7 +64,7 @@ fn safe_norm(numbers: &[f64]) -> Option<f64> {
 
 /// A query's vector in the form for the comparison with sketches.
 #[derive(Debug)]
-pub(crate) struct Probe {
+pub(crate) struct QuerySketch {
     options: VectorOptions,
     norm: f64,
     /// The elements at even and at odd positions. Each 32 bits of a sketch contain one of each.
@@ -72,7 +72,7 @@ pub(crate) struct Probe {
     odd: Vec<f32>,
 }
 
-impl Probe {
+impl QuerySketch {
     /// Returns `None` if the query's norm is extreme or undefined.
     pub(crate) fn new(query: &QueryVector) -> Option<Self> {
         let numbers = query.options.element.decode(&query.bytes);

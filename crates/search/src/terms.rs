@@ -16,9 +16,9 @@ use std::collections::BTreeSet;
 
 use crate::limits::{TERM_BYTES_MAX, TERMS_MAX, WORD_BYTES_MAX};
 use crate::pattern::stem_of;
-use crate::words::Texts;
+use crate::words::TextFields;
 use crate::work::VISIT_STEPS;
-use crate::{Definition, Document, Error, Field, FieldKind, Sortable, Work};
+use crate::{Definition, Document, Error, Field, FieldKind, Sortable, WorkBudget};
 
 /// All TEXT fields share this position, so a word without a field modifier reads one list.
 pub const WORDS_POSITION: usize = 0xfffe;
@@ -68,7 +68,7 @@ pub fn terms(
     definition: &Definition,
     document: &dyn Document,
     format: TermFormat,
-    work: &mut Work,
+    work: &mut WorkBudget,
 ) -> Result<Terms, Error> {
     let mut terms = BTreeSet::new();
     for field in definition.fields() {
@@ -137,9 +137,9 @@ impl WordTerms {
 pub fn word_terms(
     definition: &Definition,
     document: &dyn Document,
-    work: &mut Work,
+    work: &mut WorkBudget,
 ) -> Result<WordTerms, Error> {
-    let mut texts = Texts::new(definition, document);
+    let mut texts = TextFields::new(definition, document);
     let Some(length) = texts.indexed_length(work)? else { return Ok(WordTerms::oversized()) };
     let mut terms = Vec::new();
     for field in definition.text_fields() {

@@ -9,7 +9,8 @@ mod ranking;
 mod text;
 
 use crate::{
-    Collector, Definition, Document, Error, Field, Results, Search, Statistics, Value, Values, Work,
+    Collector, Definition, Document, Error, Field, Results, Search, Statistics, Value, Values,
+    WorkBudget,
 };
 
 const SCHEMA: &str = "SCHEMA t TEXT u TEXT g TAG INDEXEMPTY c TAG CASESENSITIVE n NUMERIC \
@@ -77,8 +78,8 @@ fn collector<'a>(search: &'a Search<'a>) -> Collector<'a> {
     Collector::new(search, &Statistics::default())
 }
 
-fn unlimited() -> Work {
-    Work::new(u64::MAX)
+fn unlimited() -> WorkBudget {
+    WorkBudget::new(u64::MAX)
 }
 
 /// Searches documents whose one-byte keys are their positions. Offers them in reverse order, so

@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use crate::{Error, Work};
+use crate::{Error, WorkBudget};
 
 /// Vectorized arithmetic processes this many bytes in one step of work.
 const STEP_BYTES: usize = 16;
@@ -148,7 +148,7 @@ impl QueryVector {
     }
 
     /// Returns the distance to `other`, which must have the same size.
-    pub(crate) fn distance(&self, other: &[u8], work: &mut Work) -> Result<f64, Error> {
+    pub(crate) fn distance(&self, other: &[u8], work: &mut WorkBudget) -> Result<f64, Error> {
         assert_eq!(self.bytes.len(), other.len());
         let element = self.options.element;
         work.charge(other.len() / STEP_BYTES)?;
@@ -159,7 +159,7 @@ impl QueryVector {
         }))
     }
 
-    fn cosine(&self, other: &[u8], work: &mut Work) -> Result<f64, Error> {
+    fn cosine(&self, other: &[u8], work: &mut WorkBudget) -> Result<f64, Error> {
         let element = self.options.element;
         let [product, squared_norm] = element.product_and_squared_norm(&self.bytes, other);
         if SAFE_SQUARED_NORMS.contains(&self.squared_norm)

@@ -5,7 +5,7 @@ use std::rc::Rc;
 
 use crate::limits::{INDEXED_TEXT_BYTES_MAX, INDEXED_WORDS_MAX};
 use crate::work::{VISIT_STEPS, WORD_STEPS};
-use crate::{Definition, Document, Error, Field, Work, text};
+use crate::{Definition, Document, Error, Field, WorkBudget, text};
 
 /// The size above which the cache of tokenized fields is cleared. A schema can declare one large
 /// value under a thousand names.
@@ -29,7 +29,7 @@ impl Words {
         definition: &Definition,
         document: &dyn Document,
         field: &Field,
-        work: &mut Work,
+        work: &mut WorkBudget,
     ) -> Result<Self, Error> {
         let mut words = Self::default();
         let mut word = Vec::new();
@@ -67,7 +67,7 @@ impl Words {
 }
 
 /// The TEXT fields of one document, which are tokenized on first use.
-pub(crate) struct Texts<'a> {
+pub(crate) struct TextFields<'a> {
     definition: &'a Definition,
     document: &'a dyn Document,
     /// The words of each field that has been tokenized, by the field's position.
@@ -75,12 +75,16 @@ pub(crate) struct Texts<'a> {
     cached_bytes: usize,
 }
 
-impl<'a> Texts<'a> {
+impl<'a> TextFields<'a> {
     pub(crate) fn new(definition: &'a Definition, document: &'a dyn Document) -> Self {
         Self { definition, document, cache: BTreeMap::new(), cached_bytes: 0 }
     }
 
-    pub(crate) fn words(&mut self, field: &Field, work: &mut Work) -> Result<Rc<Words>, Error> {
+    pub(crate) fn words(
+        &mut self,
+        field: &Field,
+        work: &mut WorkBudget,
+    ) -> Result<Rc<Words>, Error> {
         work.charge(VISIT_STEPS)?;
         if let Some(words) = self.cache.get(&field.position) {
             return Ok(Rc::clone(words));
@@ -96,7 +100,7 @@ impl<'a> Texts<'a> {
     }
 
     /// Returns the length of the document: the number of words in all fields that can be queried.
-    pub(crate) fn length(&mut self, work: &mut Work) -> Result<usize, Error> {
+    pub(crate) fn length(&mut self, work: &mut WorkBudget) -> Result<usize, Error> {
         let mut length = 0;
         for field in self.definition.text_fields() {
             length += self.words(field, work)?.length;
@@ -105,7 +109,7 @@ impl<'a> Texts<'a> {
     }
 
     /// Returns whether the document's text has more than `bytes_max`, without tokenizing the text.
-    pub(crate) fn exceeds(&self, bytes_max: usize, work: &mut Work) -> Result<bool, Error> {
+    pub(crate) fn exceeds(&self, bytes_max: usize, work: &mut WorkBudget) -> Result<bool, Error> {
         let mut bytes = 0;
         for field in self.definition.text_fields() {
             for value in self.document.values(field)? {
@@ -120,7 +124,7 @@ impl<'a> Texts<'a> {
     }
 
     /// Returns the length of the document, or `None` if its text is too large for the postings.
-    pub(crate) fn indexed_length(&mut self, work: &mut Work) -> Result<Option<usize>, Error> {
+    pub(crate) fn indexed_length(&mut self, work: &mut WorkBudget) -> Result<Option<usize>, Error> {
         if self.exceeds(INDEXED_TEXT_BYTES_MAX, work)? {
             return Ok(None);
         }

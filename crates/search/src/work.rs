@@ -41,13 +41,13 @@ impl fmt::Debug for Interrupt {
 
 /// A work budget in records, the unit of the keyspace's meter. Work is charged before it is done.
 #[derive(Clone, Debug)]
-pub struct Work {
+pub struct WorkBudget {
     steps: u64,
     steps_max: u64,
     interrupt: Option<Interrupt>,
 }
 
-impl Work {
+impl WorkBudget {
     /// Creates a budget that allows the work of reading `records_max` records.
     pub fn new(records_max: u64) -> Self {
         Self { steps: 0, steps_max: records_max.saturating_mul(RECORD_STEPS), interrupt: None }

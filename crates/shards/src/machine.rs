@@ -45,7 +45,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_api::api::Administering;
+use quorate_api::api::AdminFuture;
 use quorate_api::shards::ShardId;
 use quorate_api::versioned::first;
 use quorate_api::{AdminReply, AdminRequest, Api as _, Status};
@@ -56,7 +56,7 @@ use tokio::sync::{Semaphore, mpsc, oneshot, watch};
 
 use self::archive_watermarks::ArchiveWatermarks;
 use self::connections::Connections;
-use self::kept_sizes::KeptSizes;
+use self::kept_sizes::SizeCache;
 use self::reconcile::Reconciler;
 use crate::member::{Member, REPORT_EVERY, SharedLanes};
 
@@ -69,7 +69,7 @@ const RETRY_DELAY: Duration = Duration::from_secs(1);
 /// Identifies a background operation. A node never runs two operations with the same identifier
 /// concurrently.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Work {
+enum OperationKey {
     /// Changes the membership of a shard that this node leads, transfers the shard's leadership, or
     /// confirms the shard's voters.
     Shard(ShardId),
@@ -126,7 +126,7 @@ struct Inner {
     /// True once the process has begun to shut down.
     is_draining: Cell<bool>,
     /// The background operations that are running, or are in the delay that follows each run.
-    operations: RefCell<BTreeSet<Work>>,
+    operations: RefCell<BTreeSet<OperationKey>>,
     /// The last voter list that this node confirmed as the leader of each shard, with the log index
     /// that the node had applied in the root group before the confirmation.
     confirmed: RefCell<BTreeMap<ShardId, (u64, Vec<String>)>>,
@@ -140,7 +140,7 @@ struct Inner {
     changes: watch::Sender<()>,
     watermarks: RefCell<ArchiveWatermarks>,
     samples: RefCell<growth::Samples>,
-    kept_sizes: RefCell<KeptSizes>,
+    kept_sizes: RefCell<SizeCache>,
     connections: Connections,
     /// Limits the number of concurrent requests to shard members on other nodes.
     request_permits: Semaphore,
@@ -228,7 +228,7 @@ impl Machine {
 
     /// Spawns `task`, unless an operation with the identifier `work` is already in progress. The
     /// task returns true on success.
-    fn spawn_exclusive(&self, work: Work, task: impl Future<Output = bool> + 'static) {
+    fn spawn_exclusive(&self, work: OperationKey, task: impl Future<Output = bool> + 'static) {
         if !self.0.operations.borrow_mut().insert(work) {
             return;
         }
@@ -244,13 +244,13 @@ impl Machine {
 
     /// Executes an administrative request. Membership changes go to the root group, and the shards
     /// then adjust their own membership to match.
-    pub fn administer(&self, request: AdminRequest) -> Administering {
+    pub fn administer(&self, request: AdminRequest) -> AdminFuture {
         match request {
-            AdminRequest::Leave { member, caution } => {
-                Box::pin(removal::remove(self.clone(), member, caution))
+            AdminRequest::Leave { member, quorum_check } => {
+                Box::pin(removal::remove(self.clone(), member, quorum_check))
             }
-            AdminRequest::Demote { member, caution } => {
-                Box::pin(removal::demote(self.clone(), member, caution))
+            AdminRequest::Demote { member, quorum_check } => {
+                Box::pin(removal::demote(self.clone(), member, quorum_check))
             }
             AdminRequest::Promote { member } => Box::pin(removal::promote(self.clone(), member)),
             AdminRequest::Shards(order) => {

@@ -11,7 +11,7 @@ use quorate_api::status::Role;
 use quorate_api::versioned::first;
 use quorate_env::Env;
 use quorate_env::tasks::Task;
-use quorate_node::shards::{Durations, ShardReport};
+use quorate_node::shards::{ShardReport, WriteLatencies};
 use quorate_node::{Config, IdentityError, Node, StartError};
 use tokio::sync::{mpsc, oneshot, watch};
 
@@ -46,7 +46,7 @@ pub struct Member {
 struct State {
     report: Arc<ShardReport>,
     /// The member's latency histograms. They are not `Sync`, so sharing them requires the mutex.
-    durations: Mutex<Durations>,
+    durations: Mutex<WriteLatencies>,
     /// True once the member's [`Node`] has been created and can run jobs.
     is_open: bool,
     /// The reason why the member stopped or could not start. `None` until then.
@@ -175,7 +175,7 @@ impl Member {
     }
 
     /// Merges the member's most recently published latency histograms into `sum`.
-    pub(crate) fn add_durations_to(&self, sum: &Durations) {
+    pub(crate) fn add_durations_to(&self, sum: &WriteLatencies) {
         sum.merge(&self.state.borrow().durations.lock().unwrap_or_else(PoisonError::into_inner));
     }
 

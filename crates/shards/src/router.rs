@@ -92,11 +92,11 @@ mod write_rounds;
 
 use std::rc::Rc;
 
-use quorate_api::acl::{AclVersion, Roster};
-use quorate_api::api::{Administering, CatchingUp};
-use quorate_api::backup::{Backing, Export};
-use quorate_api::functions::Running;
-use quorate_api::tracking::TrackingFigures;
+use quorate_api::acl::{AclVersion, SharedUsers};
+use quorate_api::api::{AclSyncFuture, AdminFuture};
+use quorate_api::backup::{BackupFuture, ExportOptions};
+use quorate_api::functions::RunningFunction;
+use quorate_api::tracking::TrackingStats;
 use quorate_api::versioned::watch::WatchStream;
 use quorate_api::{
     AdminRequest, Api, Args, Channels, Consistency, Error, Figures, Session, Spec, Status, Topology,
@@ -108,14 +108,14 @@ use quorate_node::backup::Reader;
 pub use self::front::{FrontRouter, MainThread};
 use self::session::RoutedSession;
 use self::shard_access::Host;
-use self::shared::Shared;
+use self::shared::RouterState;
 use crate::Machine;
 
 /// The [`Api`] of a node in a sharded cluster. Forwards each command to the Raft group that owns
 /// the command's data.
 pub struct Router {
     machine: Machine,
-    shared: Rc<Shared>,
+    shared: Rc<RouterState>,
     /// The number of CPU cores available to the process, if known.
     cores: Option<usize>,
 }
@@ -130,7 +130,7 @@ impl std::fmt::Debug for Router {
 /// directly until a [`Router`] starts. The router then takes over the sessions, including their
 /// outstanding requests.
 pub struct Clients {
-    shared: Rc<Shared>,
+    shared: Rc<RouterState>,
     root: Node,
 }
 
@@ -143,12 +143,12 @@ impl std::fmt::Debug for Clients {
 impl Clients {
     /// Creates the state that all sessions share, without starting any background task.
     pub fn new(env: &Env, root: Node) -> Self {
-        Self { shared: Shared::new(env, Rc::new(root.clone())), root }
+        Self { shared: RouterState::new(env, Rc::new(root.clone())), root }
     }
 
     /// Implements [`Api::administer`] until a router starts. This includes the request for the
     /// first split, which turns an unsharded cluster into a sharded one.
-    pub fn administer(&self, request: AdminRequest) -> Administering {
+    pub fn administer(&self, request: AdminRequest) -> AdminFuture {
         crate::machine::growth::administer(&self.shared.env, &self.root, request)
     }
 
@@ -212,7 +212,7 @@ impl Api for Router {
         self.shared.is_loading()
     }
 
-    fn administer(&self, request: AdminRequest) -> Administering {
+    fn administer(&self, request: AdminRequest) -> AdminFuture {
         match request {
             AdminRequest::Wait { index, replicas, timeout_ms } => {
                 admin::wait(&self.shared.env, &self.machine, index, replicas, timeout_ms)
@@ -222,15 +222,15 @@ impl Api for Router {
         }
     }
 
-    fn back_up(&self, consistency: Consistency) -> Backing {
+    fn back_up(&self, consistency: Consistency) -> BackupFuture {
         Box::pin(self.machine.clone().back_up(consistency, Reader::Client))
     }
 
-    fn back_up_on_schedule(&self) -> Backing {
+    fn back_up_on_schedule(&self) -> BackupFuture {
         Box::pin(self.machine.clone().back_up(Consistency::Linearizable, Reader::Schedule))
     }
 
-    fn export(&self, export: Export, consistency: Consistency) -> Backing {
+    fn export(&self, export: ExportOptions, consistency: Consistency) -> BackupFuture {
         Box::pin(export::export(self.shared.env.clone(), self.machine.clone(), export, consistency))
     }
 
@@ -238,15 +238,15 @@ impl Api for Router {
         self.shared.root().free(garbage);
     }
 
-    fn roster(&self) -> Rc<Roster> {
+    fn roster(&self) -> Rc<SharedUsers> {
         self.machine.root().roster()
     }
 
-    fn catch_up(&self) -> CatchingUp {
+    fn catch_up(&self) -> AclSyncFuture {
         self.machine.root().catch_up()
     }
 
-    fn running_function(&self) -> Option<Running> {
+    fn running_function(&self) -> Option<RunningFunction> {
         let in_shards =
             self.shared.table.borrow().routes.reports().into_iter().map(|report| report.running);
         let all = in_shards.chain([self.machine.root().running_function()]);
@@ -261,7 +261,7 @@ impl Api for Router {
         self.machine.root().channels()
     }
 
-    fn tracking(&self) -> TrackingFigures {
+    fn tracking(&self) -> TrackingStats {
         // Every group tracks the same prefixes, so only the key and item counts are summed.
         let mut sum = self.machine.root().tracking();
         for report in self.shared.table.borrow().routes.reports() {

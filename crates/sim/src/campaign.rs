@@ -41,7 +41,7 @@ pub struct Campaign {
     pub cut: Option<Cut>,
     /// A planted bug that must be found.
     #[cfg(feature = "planted-bugs")]
-    pub planted: Option<quorate_consensus::planted::Planted>,
+    pub planted: Option<quorate_consensus::planted::PlantedBug>,
     /// Runs each seed twice to check that the simulation is deterministic.
     pub twice: bool,
     /// Shrinks a failing seed before showing it.

@@ -15,7 +15,7 @@ use quorate_api::prefix::Prefix;
 use quorate_api::shards::ShardId;
 use quorate_api::status::{MemberStatus, Wish};
 use quorate_api::{
-    AdminReply, AdminRequest, Api, Caution, Error, MemberPolicy, OwnedCall, Place, Reply,
+    AdminReply, AdminRequest, Api, Error, MemberPolicy, OwnedCall, Place, QuorumCheck, Reply,
 };
 use quorate_engine::EngineKind;
 use quorate_env::tasks::Task;
@@ -213,11 +213,11 @@ async fn change_caches(
 
 /// Parses an operator's command into an administrative request.
 fn request(words: &[&str]) -> Option<AdminRequest> {
-    let caution = Caution::KeepMajority;
+    let quorum_check = QuorumCheck::KeepMajority;
     Some(match *words {
-        ["LEAVE", member] => AdminRequest::Leave { member: member.to_owned(), caution },
+        ["LEAVE", member] => AdminRequest::Leave { member: member.to_owned(), quorum_check },
         ["PROMOTE", member] => AdminRequest::Promote { member: member.to_owned() },
-        ["DEMOTE", member] => AdminRequest::Demote { member: member.to_owned(), caution },
+        ["DEMOTE", member] => AdminRequest::Demote { member: member.to_owned(), quorum_check },
         ["JOIN", name, addr, ref of @ ..] => {
             let place = match *of {
                 [old] => Place::Of(old.to_owned()),

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_api::{EvictionOrder, EvictionPolicy};
-use quorate_env::cipher::{Encrypted, Encrypting, Shown};
+use quorate_env::cipher::{CredentialKind, EncryptedStream, HandshakeFuture};
 use quorate_env::{Cipher, Stream};
 use quorate_node::{Config, Secret};
 
@@ -37,20 +37,20 @@ pub struct Tuning {
 struct NullCipher;
 
 impl Cipher for NullCipher {
-    fn shows(&self) -> Shown {
-        Shown::Key
+    fn shows(&self) -> CredentialKind {
+        CredentialKind::Key
     }
 
     fn is_required(&self) -> bool {
         true
     }
 
-    fn dialled(&self, stream: Box<dyn Stream>, _: Shown) -> Encrypting {
+    fn dialled(&self, stream: Box<dyn Stream>, _: CredentialKind) -> HandshakeFuture {
         self.accepted(stream)
     }
 
-    fn accepted(&self, stream: Box<dyn Stream>) -> Encrypting {
-        Box::pin(std::future::ready(Ok(Encrypted { stream, binding: [0; 32] })))
+    fn accepted(&self, stream: Box<dyn Stream>) -> HandshakeFuture {
+        Box::pin(std::future::ready(Ok(EncryptedStream { stream, binding: [0; 32] })))
     }
 }
 

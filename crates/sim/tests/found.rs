@@ -11,8 +11,8 @@ use std::time::Duration;
 use quorate_consensus::log::{HardState, Log, LogConfig};
 use quorate_consensus::snapshot::{SnapshotError, SnapshotStore};
 use quorate_consensus::{
-    ConfigurationChange, Group, GroupId, GroupOutput, GroupRole, GroupStartParams, Index,
-    MemberChange, MembershipConfig, NodeId, OutgoingMessage, Pace, SnapshotMetadata, Term,
+    ConfigurationChange, Group, GroupId, GroupInit, GroupOutput, GroupRole, Index, MemberChange,
+    MembershipConfig, NodeId, OutgoingMessage, Pace, SnapshotMetadata, Term,
 };
 use quorate_env::tasks::Task;
 use quorate_env::{Env, OpenMode};
@@ -88,7 +88,7 @@ fn member_that_got_a_snapshot_and_nothing_else_can_ask_for_votes() {
             let log =
                 Log::open(&env, Path::new("/log"), LogConfig::default()).expect("a new log").0;
             let log = Rc::new(RefCell::new(log));
-            let start = GroupStartParams {
+            let start = GroupInit {
                 hard_state: HardState { term: Term(3), ..HardState::default() },
                 ..first_start(&env, 2)
             };
@@ -120,8 +120,8 @@ fn member_that_got_a_snapshot_and_nothing_else_can_ask_for_votes() {
 }
 
 /// One of three voters with a new log.
-fn first_start(env: &Env, number: u64) -> GroupStartParams {
-    GroupStartParams {
+fn first_start(env: &Env, number: u64) -> GroupInit {
+    GroupInit {
         group: GroupId(1),
         node: NodeId(number),
         pace: Pace::default(),

@@ -12,7 +12,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use quorate_consensus::planted::Planted;
+use quorate_consensus::planted::PlantedBug;
 use quorate_sim::campaign::{CONTROL, Campaign, Outcome};
 use quorate_sim::client::swarm::Families;
 use quorate_sim::setup::Disks;
@@ -37,7 +37,7 @@ impl Place {
         Self { profile: Some(profile), families: Some("none"), seeds, properties }
     }
 
-    fn campaign(self, planted: Option<Planted>) -> Campaign {
+    fn campaign(self, planted: Option<PlantedBug>) -> Campaign {
         let profile = self.profile.map(str::to_owned);
         let families = self.families.map(|names| Families::parse(names).expect("known families"));
         Campaign { planted, profile, families, failed_max: u64::MAX, ..Campaign::default() }
@@ -45,75 +45,75 @@ impl Place {
 }
 
 /// Bugs that only few seeds find, which takes minutes.
-const RARE: &[Planted] = &[
-    Planted::VoteNotPersisted,
-    Planted::LeaseFromReceiveTimes,
-    Planted::ReadBeforeOwnTermCommit,
-    Planted::ApplyBeforeCommit,
-    Planted::MembersWithoutJoint,
-    Planted::TornTailAccepted,
-    Planted::ReadPlacedTooLate,
-    Planted::DeposedLeaderForwardsFirst,
+const RARE: &[PlantedBug] = &[
+    PlantedBug::VoteNotPersisted,
+    PlantedBug::LeaseFromReceiveTimes,
+    PlantedBug::ReadBeforeOwnTermCommit,
+    PlantedBug::ApplyBeforeCommit,
+    PlantedBug::MembersWithoutJoint,
+    PlantedBug::TornTailAccepted,
+    PlantedBug::ReadPlacedTooLate,
+    PlantedBug::DeposedLeaderForwardsFirst,
 ];
 
 /// The bugs that the tests in `scenarios` find, because they need clients that these campaigns
 /// lack. The first one, `Misroutes`, must be harmless.
-const ELSEWHERE: &[Planted] = &[
-    Planted::Misroutes,
-    Planted::TicketsHandedInEarly,
-    Planted::PopsUnconfirmed,
-    Planted::PopTimesOutEarly,
-    Planted::ElementNotReturned,
-    Planted::ElementReturnedTwice,
-    Planted::PermitLeaksAtElection,
-    Planted::ReadOvertakesWaitingWrite,
-    Planted::NoBudget,
-    Planted::SnapshotKeepsCaches,
-    Planted::CutOffKeepsCaches,
-    Planted::AnyAskerConfirms,
-    Planted::AnswerServesLaterReads,
-    Planted::CommitWithoutTerm,
-    Planted::ViewTakenLate,
-    Planted::CarriedTwice,
-    Planted::PushInDoubtIsSure,
-    Planted::TransactionIsSure,
-    Planted::LeftClientsOvertaken,
-    Planted::AttemptRefusedBehindPush,
-    Planted::BatchCannotEnd,
-    Planted::CeilingIgnored,
-    Planted::RestOfBatchLost,
-    Planted::OverdueBundleWaits,
-    Planted::SpareWritesOnLoop,
-    Planted::KeptVmRunsOldFunction,
-    Planted::ResumeSkipsLostPieces,
-    Planted::SwapInTwoSteps,
-    Planted::UncommittedArchived,
-    Planted::LogCutBeforeArchive,
-    Planted::MissingFileIgnored,
-    Planted::JumpFromTarget,
-    Planted::RepeatOvertakes,
-    Planted::RemovalOnStaleShard,
-    Planted::RemovalOnStaleRoot,
-    Planted::DropsOnRootsWish,
-    Planted::MoveTakesVoteFirst,
-    Planted::HealsOnOwnWord,
-    Planted::LeaderCopiesNothing,
-    Planted::ReadOvertakesSplit,
-    Planted::NoCheckAtApply,
-    Planted::SlotsBackAfterTimeout,
-    Planted::RemovalBeforeSplitEnds,
-    Planted::NoCheckInWithoutTable,
-    Planted::UnforkedIgnoresRemoval,
-    Planted::ShardPromotesFirst,
-    Planted::CoverageUnchecked,
-    Planted::OldVersionAccepted,
-    Planted::ScriptLeavesNamespace,
-    Planted::RemovalByShortestPrefix,
-    Planted::ScanTakesHighestCursor,
-    Planted::RetryOvertakesInNamespace,
-    Planted::EvictIgnoresCacheList,
-    Planted::RecoveryKeepsPrefixTwice,
-    Planted::RenameBypassesIndexes,
+const ELSEWHERE: &[PlantedBug] = &[
+    PlantedBug::Misroutes,
+    PlantedBug::TicketsHandedInEarly,
+    PlantedBug::PopsUnconfirmed,
+    PlantedBug::PopTimesOutEarly,
+    PlantedBug::ElementNotReturned,
+    PlantedBug::ElementReturnedTwice,
+    PlantedBug::PermitLeaksAtElection,
+    PlantedBug::ReadOvertakesWaitingWrite,
+    PlantedBug::NoBudget,
+    PlantedBug::SnapshotKeepsCaches,
+    PlantedBug::CutOffKeepsCaches,
+    PlantedBug::AnyAskerConfirms,
+    PlantedBug::AnswerServesLaterReads,
+    PlantedBug::CommitWithoutTerm,
+    PlantedBug::ViewTakenLate,
+    PlantedBug::CarriedTwice,
+    PlantedBug::PushInDoubtIsSure,
+    PlantedBug::TransactionIsSure,
+    PlantedBug::LeftClientsOvertaken,
+    PlantedBug::AttemptRefusedBehindPush,
+    PlantedBug::BatchCannotEnd,
+    PlantedBug::CeilingIgnored,
+    PlantedBug::RestOfBatchLost,
+    PlantedBug::OverdueBundleWaits,
+    PlantedBug::SpareWritesOnLoop,
+    PlantedBug::KeptVmRunsOldFunction,
+    PlantedBug::ResumeSkipsLostPieces,
+    PlantedBug::SwapInTwoSteps,
+    PlantedBug::UncommittedArchived,
+    PlantedBug::LogCutBeforeArchive,
+    PlantedBug::MissingFileIgnored,
+    PlantedBug::JumpFromTarget,
+    PlantedBug::RepeatOvertakes,
+    PlantedBug::RemovalOnStaleShard,
+    PlantedBug::RemovalOnStaleRoot,
+    PlantedBug::DropsOnRootsWish,
+    PlantedBug::MoveTakesVoteFirst,
+    PlantedBug::HealsOnOwnWord,
+    PlantedBug::LeaderCopiesNothing,
+    PlantedBug::ReadOvertakesSplit,
+    PlantedBug::NoCheckAtApply,
+    PlantedBug::SlotsBackAfterTimeout,
+    PlantedBug::RemovalBeforeSplitEnds,
+    PlantedBug::NoCheckInWithoutTable,
+    PlantedBug::UnforkedIgnoresRemoval,
+    PlantedBug::ShardPromotesFirst,
+    PlantedBug::CoverageUnchecked,
+    PlantedBug::OldVersionAccepted,
+    PlantedBug::ScriptLeavesNamespace,
+    PlantedBug::RemovalByShortestPrefix,
+    PlantedBug::ScanTakesHighestCursor,
+    PlantedBug::RetryOvertakesInNamespace,
+    PlantedBug::EvictIgnoresCacheList,
+    PlantedBug::RecoveryKeepsPrefixTwice,
+    PlantedBug::RenameBypassesIndexes,
 ];
 
 /// The profiles that must pass without a planted bug. In `beyond`, clocks drift more than leases
@@ -137,72 +137,76 @@ const PROFILES: &[&str] = &[
 /// The properties whose violation is visible to clients.
 const CLIENTS: &[&str] = &["linearizable", "durable", "honest", "once", "monotonic"];
 
-const fn place(bug: Planted) -> Place {
+const fn place(bug: PlantedBug) -> Place {
     let everywhere =
         Place { profile: None, families: Some("none"), seeds: 150, properties: CLIENTS };
     let versioned = Place::new("versioned", 60, &["watch"]);
     let groups = Place::new("groups", 40, CLIENTS);
     match bug {
-        Planted::MisroutedWriteApplied => Place { properties: &["ownership"], ..groups },
-        Planted::MisroutedReadAnswered | Planted::SetsChangePlaces | Planted::PartIsNotApplied => {
-            groups
+        PlantedBug::MisroutedWriteApplied => Place { properties: &["ownership"], ..groups },
+        PlantedBug::MisroutedReadAnswered
+        | PlantedBug::SetsChangePlaces
+        | PlantedBug::PartIsNotApplied => groups,
+        PlantedBug::LostShardKeepsInstance => {
+            Place { properties: &["bootstrapped once"], ..groups }
         }
-        Planted::LostShardKeepsInstance => Place { properties: &["bootstrapped once"], ..groups },
-        Planted::RemovalIgnoresShards => Place { properties: &["removed last"], ..groups },
-        Planted::ShardsKeepVotes => Place { properties: &["shard votes"], ..groups },
-        Planted::LeadsStay => {
+        PlantedBug::RemovalIgnoresShards => Place { properties: &["removed last"], ..groups },
+        PlantedBug::ShardsKeepVotes => Place { properties: &["shard votes"], ..groups },
+        PlantedBug::LeadsStay => {
             Place { profile: Some("shard-members"), properties: &["leads"], ..groups }
         }
-        Planted::ForkOneEntryLate => {
+        PlantedBug::ForkOneEntryLate => {
             Place { profile: Some("steps"), properties: &["fork"], ..groups }
         }
-        Planted::AnsweredBeforeCopy => Place { properties: &["every shard"], ..groups },
-        Planted::AnswersOvertake => Place { properties: &["replies"], ..groups },
-        Planted::WatchSplitsRevisions => versioned,
-        Planted::WatchSkipsCompacted => Place { properties: &["watch", "progress"], ..versioned },
-        Planted::WatchWithoutBarrier => Place { properties: &["revisions"], ..versioned },
-        Planted::PassWithoutPrevKv => Place { properties: &["previous value"], ..versioned },
-        Planted::ProgressBeforeEvents | Planted::ProgressBelowStart => {
+        PlantedBug::AnsweredBeforeCopy => Place { properties: &["every shard"], ..groups },
+        PlantedBug::AnswersOvertake => Place { properties: &["replies"], ..groups },
+        PlantedBug::WatchSplitsRevisions => versioned,
+        PlantedBug::WatchSkipsCompacted => {
+            Place { properties: &["watch", "progress"], ..versioned }
+        }
+        PlantedBug::WatchWithoutBarrier => Place { properties: &["revisions"], ..versioned },
+        PlantedBug::PassWithoutPrevKv => Place { properties: &["previous value"], ..versioned },
+        PlantedBug::ProgressBeforeEvents | PlantedBug::ProgressBelowStart => {
             Place { properties: &["progress"], ..versioned }
         }
-        Planted::LeaseClockCountsAgain => Place { properties: &["lock"], ..versioned },
-        Planted::LeaseByTicks => Place { profile: Some("lease"), seeds: 300, ..everywhere },
-        Planted::LeaseFromReceiveTimes => Place { profile: Some("answers"), ..everywhere },
-        Planted::LeaseKeptDuringTransfer => {
+        PlantedBug::LeaseClockCountsAgain => Place { properties: &["lock"], ..versioned },
+        PlantedBug::LeaseByTicks => Place { profile: Some("lease"), seeds: 300, ..everywhere },
+        PlantedBug::LeaseFromReceiveTimes => Place { profile: Some("answers"), ..everywhere },
+        PlantedBug::LeaseKeptDuringTransfer => {
             Place { profile: Some("handover"), seeds: 100, ..everywhere }
         }
-        Planted::MembersWithoutJoint => {
+        PlantedBug::MembersWithoutJoint => {
             Place { profile: Some("members"), seeds: 300, ..everywhere }
         }
-        Planted::TimeoutIsNotApplied => Place { seeds: 200, ..everywhere },
-        Planted::ReadBeforeOwnTermCommit | Planted::ReadPlacedTooLate => {
+        PlantedBug::TimeoutIsNotApplied => Place { seeds: 200, ..everywhere },
+        PlantedBug::ReadBeforeOwnTermCommit | PlantedBug::ReadPlacedTooLate => {
             Place { seeds: 400, ..everywhere }
         }
-        Planted::ReadWithoutQuorum => Place { seeds: 200, ..everywhere },
-        Planted::VoteNotPersisted => {
+        PlantedBug::ReadWithoutQuorum => Place { seeds: 200, ..everywhere },
+        PlantedBug::VoteNotPersisted => {
             Place { seeds: 400, properties: &["one vote per term"], ..everywhere }
         }
-        Planted::TornTailAccepted => {
+        PlantedBug::TornTailAccepted => {
             let properties = &["log matching", "state machine safety"];
             Place::new("power", 600, properties)
         }
         // The log is compacted before a snapshot covers its entries, so after a mere power failure
         // the node reports corruption. Acknowledged data is lost if this happens to a single-node
         // cluster or to all nodes.
-        Planted::LogCutTooEarly => Place::new("cut", 150, &["whole"]),
+        PlantedBug::LogCutTooEarly => Place::new("cut", 150, &["whole"]),
         // An unsynced write is lost only if the power fails on a majority before the sync.
-        Planted::ReplyBeforeFsync => Place { profile: Some("power"), seeds: 60, ..everywhere },
+        PlantedBug::ReplyBeforeFsync => Place { profile: Some("power"), seeds: 60, ..everywhere },
         // The leader must hold a draft or run a trial, which registers and counters never cause.
-        Planted::DeposedLeaderForwardsFirst => Place {
+        PlantedBug::DeposedLeaderForwardsFirst => Place {
             families: Some("scripts,queues,pipelines"),
             properties: &["honest", "once", "order"],
             ..everywhere
         },
-        Planted::DoubtIgnored => Place { profile: Some("doubt"), ..everywhere },
-        Planted::TimestampsAhead => {
+        PlantedBug::DoubtIgnored => Place { profile: Some("doubt"), ..everywhere },
+        PlantedBug::TimestampsAhead => {
             Place { profile: Some("power"), properties: &["lifetime"], ..everywhere }
         }
-        Planted::SnapshotOverlays | Planted::SnapshotWithoutIndex => {
+        PlantedBug::SnapshotOverlays | PlantedBug::SnapshotWithoutIndex => {
             Place { properties: &["state machine safety"], ..everywhere }
         }
         _ => everywhere,
@@ -211,7 +215,12 @@ const fn place(bug: Planted) -> Place {
 
 /// Runs the seeds of `place` and calls `hear` for each that violates one of its properties, or any
 /// property if the list is empty. Stops at the first such seed unless `all` is set.
-fn search(planted: Option<Planted>, place: Place, all: bool, mut hear: impl FnMut(&Outcome, &str)) {
+fn search(
+    planted: Option<PlantedBug>,
+    place: Place,
+    all: bool,
+    mut hear: impl FnMut(&Outcome, &str),
+) {
     let hook = std::panic::take_hook();
     std::panic::set_hook(Box::new(|_| {}));
     let campaign = place.campaign(planted);
@@ -230,7 +239,7 @@ fn search(planted: Option<Planted>, place: Place, all: bool, mut hear: impl FnMu
 
 /// Searches for `bugs`, and fails when one is not found. With `all`, every seed that finds one is
 /// reported.
-fn find(bugs: impl IntoIterator<Item = Planted>, all: bool) {
+fn find(bugs: impl IntoIterator<Item = PlantedBug>, all: bool) {
     let mut missed = Vec::new();
     for bug in bugs.into_iter().filter(|bug| !ELSEWHERE.contains(bug)) {
         let (place, mut found) = (place(bug), BTreeMap::new());
@@ -268,14 +277,14 @@ fn pass_without_a_bug(seeds: u64) {
 
 #[test]
 fn planted_bugs_that_many_seeds_find_are_found() {
-    find(Planted::ALL.iter().copied().filter(|bug| !RARE.contains(bug)), false);
+    find(PlantedBug::ALL.iter().copied().filter(|bug| !RARE.contains(bug)), false);
 }
 
 /// The `list` and `lease` properties have no planted bugs of their own, so reuse other bugs.
 #[test]
 fn an_inconsistent_list_and_a_lease_that_ends_early_are_found() {
     for (bug, properties) in
-        [(Planted::SnapshotOverlays, &["list"]), (Planted::LeaseClockCountsAgain, &["lease"])]
+        [(PlantedBug::SnapshotOverlays, &["list"]), (PlantedBug::LeaseClockCountsAgain, &["lease"])]
     {
         let (place, mut found) = (Place::new("versioned", 60, properties), None);
         search(Some(bug), place, false, |outcome, _| found = Some(outcome.seed));
@@ -287,14 +296,16 @@ fn an_inconsistent_list_and_a_lease_that_ends_early_are_found() {
 fn a_message_that_comes_before_its_write_is_found() {
     let place = Place::new("groups", 40, &["messages"]);
     let mut found = None;
-    search(Some(Planted::AnswersOvertake), place, false, |outcome, _| found = Some(outcome.seed));
+    search(Some(PlantedBug::AnswersOvertake), place, false, |outcome, _| {
+        found = Some(outcome.seed)
+    });
     println!("messages: seed {}", found.expect("not found"));
 }
 
 /// Shards refuse keys that they do not own, so a wrong shard map only causes delays.
 #[test]
 fn commands_that_go_to_the_wrong_shard_do_no_harm() {
-    let (planted, profile) = (Some(Planted::Misroutes), Some("groups".to_owned()));
+    let (planted, profile) = (Some(PlantedBug::Misroutes), Some("groups".to_owned()));
     let campaign = Campaign { planted, profile, ..Campaign::default() };
     for seed in 0..2 {
         let (outcome, _) = campaign.run(seed, Recording::Digest).expect("a profile");
@@ -313,11 +324,11 @@ fn without_a_bug_the_first_seeds_of_every_profile_pass() {
 #[ignore = "minutes: cargo xtask planted"]
 fn every_planted_bug_is_found() {
     let Ok(name) = std::env::var("PLANTED") else {
-        return find(Planted::ALL.iter().copied(), false);
+        return find(PlantedBug::ALL.iter().copied(), false);
     };
     let named = |name: &str| {
-        let bug = Planted::ALL.iter().copied().find(|bug| format!("{bug:?}") == name);
-        bug.unwrap_or_else(|| panic!("{name} is none of {:?}", Planted::ALL))
+        let bug = PlantedBug::ALL.iter().copied().find(|bug| format!("{bug:?}") == name);
+        bug.unwrap_or_else(|| panic!("{name} is none of {:?}", PlantedBug::ALL))
     };
     if name.contains(',') {
         return find(name.split(',').map(named), false);

@@ -5,7 +5,7 @@ use std::io;
 use std::sync::Arc;
 
 use quorate_env::net::Certificate;
-use quorate_env::{Clock, Complaint, Env, Stream};
+use quorate_env::{Clock, Env, LogLimiter, Stream};
 use rustls::{ServerConfig, ServerConnection};
 
 use crate::error::TlsError;
@@ -28,7 +28,7 @@ pub struct Acceptor {
     user: Option<UserField>,
     clock: Arc<dyn Clock>,
     /// Limits warnings about refused clients.
-    refused: Arc<Complaint>,
+    refused: Arc<LogLimiter>,
 }
 
 impl std::fmt::Debug for Acceptor {

@@ -5,7 +5,7 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
-use quorate_env::net::{Connecting, Resolving};
+use quorate_env::net::{ConnectFuture, ResolveFuture};
 use quorate_env::{Listener, Net, Stream};
 use rustls::pki_types::ServerName;
 use rustls::{ClientConfig, ClientConnection, Connection, RootCertStore};
@@ -166,13 +166,13 @@ impl Net for Secured {
         self.net.listen(addr)
     }
 
-    fn connect(&self, addr: &str) -> Connecting {
+    fn connect(&self, addr: &str) -> ConnectFuture {
         let (connecting, connector) = (self.net.connect(addr), self.connector.clone());
         let addr = addr.to_owned();
         Box::pin(async move { connector.connect(&addr, connecting.await?).await })
     }
 
-    fn resolve(&self, addr: &str) -> Resolving {
+    fn resolve(&self, addr: &str) -> ResolveFuture {
         self.net.resolve(addr)
     }
 

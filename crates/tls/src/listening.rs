@@ -10,7 +10,7 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use quorate_env::mux::{self, Protocol, TLS_HANDSHAKE};
-use quorate_env::net::{Certificate, Connecting, Resolving};
+use quorate_env::net::{Certificate, ConnectFuture, ResolveFuture};
 use quorate_env::peer::PeerState;
 use quorate_env::{Env, Listener, Net, Stream};
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _, ReadBuf};
@@ -112,11 +112,11 @@ impl Net for Listening {
         self.net.listen_unix(path, mode)
     }
 
-    fn connect(&self, addr: &str) -> Connecting {
+    fn connect(&self, addr: &str) -> ConnectFuture {
         self.net.connect(addr)
     }
 
-    fn resolve(&self, addr: &str) -> Resolving {
+    fn resolve(&self, addr: &str) -> ResolveFuture {
         self.net.resolve(addr)
     }
 

@@ -10,7 +10,7 @@ use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use quorate_env::cipher::{Cipher, Encrypted, Encrypting, Shown};
+use quorate_env::cipher::{Cipher, CredentialKind, EncryptedStream, HandshakeFuture};
 use quorate_env::net::Certificate;
 use quorate_env::{Env, Stream};
 use ring::rand::SystemRandom;
@@ -70,7 +70,7 @@ impl MemberFiles {
 
 /// The configurations for both sides of a handshake.
 struct Roles {
-    shows: Shown,
+    shows: CredentialKind,
     requires_certificates: bool,
     server: Arc<ServerConfig>,
     /// The client configuration for members that present a raw public key.
@@ -127,7 +127,7 @@ impl Members {
 }
 
 impl Cipher for Members {
-    fn shows(&self) -> Shown {
+    fn shows(&self) -> CredentialKind {
         self.roles().shows
     }
 
@@ -135,16 +135,16 @@ impl Cipher for Members {
         self.roles().requires_certificates
     }
 
-    fn dialled(&self, stream: Box<dyn Stream>, shown: Shown) -> Encrypting {
+    fn dialled(&self, stream: Box<dyn Stream>, shown: CredentialKind) -> HandshakeFuture {
         let (roles, handshakes) = (self.roles(), self.handshakes.clone());
         Box::pin(async move {
             let config = match shown {
-                Shown::Key if roles.requires_certificates => {
+                CredentialKind::Key if roles.requires_certificates => {
                     let text = "this node requires a certificate, but the other node has none";
                     return Err(io::Error::new(io::ErrorKind::InvalidData, text));
                 }
-                Shown::Key => Arc::clone(&roles.to_key),
-                Shown::Certificate => Arc::clone(&roles.to_certificate),
+                CredentialKind::Key => Arc::clone(&roles.to_key),
+                CredentialKind::Certificate => Arc::clone(&roles.to_certificate),
             };
             let name = ServerName::try_from(NAME).map_err(io::Error::other)?;
             // Creating the connection generates keys, so run it on the worker instead of the event
@@ -155,7 +155,7 @@ impl Cipher for Members {
         })
     }
 
-    fn accepted(&self, stream: Box<dyn Stream>) -> Encrypting {
+    fn accepted(&self, stream: Box<dyn Stream>) -> HandshakeFuture {
         let (config, handshakes) = (Arc::clone(&self.roles().server), self.handshakes.clone());
         Box::pin(async move {
             let tls = ServerConnection::new(config).map_err(failed)?;
@@ -168,9 +168,9 @@ impl Cipher for Members {
     }
 }
 
-fn encrypted((tls, wire): Finished) -> io::Result<Encrypted> {
+fn encrypted((tls, wire): Finished) -> io::Result<EncryptedStream> {
     let binding = tls.export_keying_material([0; 32], BINDING, None).map_err(failed)?;
-    Ok(Encrypted { stream: Box::new(TlsStream::new(tls, wire)), binding })
+    Ok(EncryptedStream { stream: Box::new(TlsStream::new(tls, wire)), binding })
 }
 
 fn with_new_key() -> Result<Roles, rustls::Error> {
@@ -186,7 +186,7 @@ fn with_new_key() -> Result<Roles, rustls::Error> {
         .with_no_client_auth()
         .with_cert_resolver(Arc::new(AlwaysResolvesServerRawPublicKeys::new(Arc::new(shown))));
     Ok(Roles {
-        shows: Shown::Key,
+        shows: CredentialKind::Key,
         requires_certificates: false,
         server: Arc::new(without_sessions(server)),
         to_key: client(&provider, Member::with_key(&provider), None)?,
@@ -214,7 +214,7 @@ fn with_certificate(files: &MemberFiles, contents: &Contents) -> Result<Roles, T
     let server = server(&provider, Arc::clone(&own), verifier).map_err(unusable)?;
     let to = |member| client(&provider, member, Some(Arc::clone(&own))).map_err(unusable);
     Ok(Roles {
-        shows: Shown::Certificate,
+        shows: CredentialKind::Certificate,
         requires_certificates: required.is_some(),
         server,
         to_key: to(Member::with_key(&provider))?,

@@ -9,7 +9,7 @@ use crate::command::{self, Categories, Family, Flags, NUMBERS, missing};
 
 /// The command or subcommand that an ACL rule names.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Named {
+pub(super) enum RuleTarget {
     Command(&'static Spec),
     Subcommand(&'static Subcommand),
     /// A Redis command that Quorate does not implement. Rules written for Redis may name it.
@@ -29,30 +29,30 @@ const ONLY_IN_REDIS: [&str; 7] = [
 ];
 
 /// Looks up a command or subcommand (`config|get`) by its case-insensitive name.
-pub(super) fn named(name: &[u8]) -> Option<Named> {
+pub(super) fn named(name: &[u8]) -> Option<RuleTarget> {
     let is_it = |other: &&str| name.eq_ignore_ascii_case(other.as_bytes());
-    in_tables(name).or_else(|| ONLY_IN_REDIS.iter().any(is_it).then_some(Named::Missing))
+    in_tables(name).or_else(|| ONLY_IN_REDIS.iter().any(is_it).then_some(RuleTarget::Missing))
 }
 
-fn in_tables(name: &[u8]) -> Option<Named> {
+fn in_tables(name: &[u8]) -> Option<RuleTarget> {
     let mut words = name.splitn(2, |byte| *byte == b'|');
     let (container, name) = (words.next()?, words.next());
     if missing::why(container).is_some() {
-        return Some(Named::Missing);
+        return Some(RuleTarget::Missing);
     }
     let spec = command::lookup(container).filter(|spec| !spec.flags.has(Flags::INTERNAL))?;
     match name {
-        None => Some(Named::Command(spec)),
+        None => Some(RuleTarget::Command(spec)),
         // Releases without these commands accepted rules for any of their subcommands, so such
         // rules must stay valid.
-        Some(name) => subcommand::find(spec.id, name).map(Named::Subcommand).or_else(|| {
+        Some(name) => subcommand::find(spec.id, name).map(RuleTarget::Subcommand).or_else(|| {
             use crate::CommandId::{Cluster, Latency, Module, Slowlog};
-            matches!(spec.id, Cluster | Latency | Module | Slowlog).then_some(Named::Missing)
+            matches!(spec.id, Cluster | Latency | Module | Slowlog).then_some(RuleTarget::Missing)
         }),
     }
 }
 
-/// The index of the bit for a command, or for its subcommand `row`, in an `Allowed`.
+/// The index of the bit for a command, or for its subcommand `row`, in an `AllowedCommands`.
 pub(super) fn place(spec: &Spec, row: Option<&'static Subcommand>) -> usize {
     match row {
         None => spec.id as usize,
@@ -65,14 +65,14 @@ pub(super) fn place(spec: &Spec, row: Option<&'static Subcommand>) -> usize {
 
 /// Commands and subcommands that are allowed.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Allowed {
+pub(super) struct AllowedCommands {
     bits: Box<[u64]>,
     /// Commands that are allowed only with a certain first argument: the index of the command's
     /// bit, and that argument.
     first_args: Vec<(usize, Vec<u8>)>,
 }
 
-impl Allowed {
+impl AllowedCommands {
     /// The set of all commands, including future ones, or the empty set.
     pub(super) fn all_or_none(all: bool) -> Self {
         let words = (NUMBERS + SUBCOMMANDS.len()).div_ceil(64);
@@ -83,19 +83,19 @@ impl Allowed {
     /// Ignores MODULE. Up to version 0.4.0, `-module` had no effect, and an administrator with that
     /// rule must remain an administrator after an upgrade.
     pub(super) fn are_all(&self) -> bool {
-        static REQUIRED: LazyLock<Allowed> = LazyLock::new(|| {
-            let mut required = Allowed::all_or_none(true);
-            required.change(Named::Command(command::spec(crate::CommandId::Module)), false);
+        static REQUIRED: LazyLock<AllowedCommands> = LazyLock::new(|| {
+            let mut required = AllowedCommands::all_or_none(true);
+            required.change(RuleTarget::Command(command::spec(crate::CommandId::Module)), false);
             required
         });
         self.bits.iter().zip(&REQUIRED.bits).all(|(word, required)| required & !word == 0)
     }
 
     pub(super) fn are_only_versioned(&self) -> bool {
-        static VERSIONED: LazyLock<Allowed> = LazyLock::new(|| {
-            let mut allowed = Allowed::all_or_none(false);
+        static VERSIONED: LazyLock<AllowedCommands> = LazyLock::new(|| {
+            let mut allowed = AllowedCommands::all_or_none(false);
             let specs = command::all().filter(|spec| spec.family == Family::Versioned);
-            specs.for_each(|spec| allowed.change(Named::Command(spec), true));
+            specs.for_each(|spec| allowed.change(RuleTarget::Command(spec), true));
             allowed
         });
         VERSIONED.cover(self)
@@ -126,18 +126,18 @@ impl Allowed {
     }
 
     /// Allows or forbids a subcommand, or a command together with all of its subcommands.
-    pub(super) fn change(&mut self, what: Named, allow: bool) {
+    pub(super) fn change(&mut self, what: RuleTarget, allow: bool) {
         match what {
-            Named::Command(spec) => {
+            RuleTarget::Command(spec) => {
                 self.set(place(spec, None), allow);
                 for row in subcommand::of(spec.id) {
                     self.set(place(spec, Some(row)), allow);
                 }
             }
-            Named::Subcommand(row) => {
+            RuleTarget::Subcommand(row) => {
                 self.set(place(command::spec(row.container), Some(row)), allow);
             }
-            Named::Missing => {}
+            RuleTarget::Missing => {}
         }
     }
 
@@ -153,11 +153,11 @@ impl Allowed {
     pub(super) fn change_category(&mut self, category: Categories, allow: bool) {
         for spec in command::all() {
             if Categories::of(spec).overlap(category) {
-                self.change(Named::Command(spec), allow);
+                self.change(RuleTarget::Command(spec), allow);
             }
             for row in subcommand::of(spec.id) {
                 if Categories::of_subcommand(row).overlap(category) {
-                    self.change(Named::Subcommand(row), allow);
+                    self.change(RuleTarget::Subcommand(row), allow);
                 }
             }
         }

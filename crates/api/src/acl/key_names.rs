@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use super::Known;
+use super::StoredUser;
 use super::selector::Access;
 use crate::{CommandId, Message, Reply, glob};
 
@@ -14,11 +14,11 @@ const KEYEVENT_CHANNELS: &[u8] = b"__keyevent@";
 
 /// The keys that a user may read, for a user who may not read all keys.
 #[derive(Clone, Debug)]
-pub struct ReadableKeys(Arc<Known>);
+pub struct ReadableKeys(Arc<StoredUser>);
 
 impl ReadableKeys {
     /// Returns `None` if nothing must be hidden from `known`.
-    pub fn of(known: &Arc<Known>) -> Option<Self> {
+    pub fn of(known: &Arc<StoredUser>) -> Option<Self> {
         (!known.user.reads_all_keys()).then(|| Self(Arc::clone(known)))
     }
 

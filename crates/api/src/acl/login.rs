@@ -5,7 +5,7 @@ use std::fmt;
 use std::hint::black_box;
 use std::time::Duration;
 
-use super::{AclVersion, Caller, DEFAULT_USER, Proof, Users, digest};
+use super::{AclVersion, Caller, Credentials, DEFAULT_USER, Users, digest};
 use crate::Error;
 use crate::versioned::first;
 
@@ -24,7 +24,7 @@ pub async fn catch_up_for_login(
 
 /// Authenticates clients, using the password settings that this node was started with.
 #[derive(Clone, Default)]
-pub struct Logins {
+pub struct Authenticator {
     /// The hash of the password of `default`, as long as that user has no record.
     password: Option<String>,
     /// If true, the node's password grants all permissions even if `default` has a record.
@@ -33,14 +33,14 @@ pub struct Logins {
 
 /// One credential that is accepted for a user name, and the identity that the credential grants.
 #[derive(Debug)]
-pub struct Way<'a> {
+pub struct AcceptedLogin<'a> {
     /// The hash of the accepted password, or `None` if any password is accepted.
     pub digest: Option<&'a str>,
     /// The identity of a client that logs in with this credential.
     pub caller: Caller,
 }
 
-impl fmt::Debug for Logins {
+impl fmt::Debug for Authenticator {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Logins").field("is_unlocked", &self.is_unlocked).finish_non_exhaustive()
     }
@@ -52,7 +52,7 @@ fn is_same(one: &str, other: &str) -> bool {
     pairs.fold(one.len() ^ other.len(), |all, (a, b)| black_box(all | usize::from(a ^ b))) == 0
 }
 
-impl Way<'_> {
+impl AcceptedLogin<'_> {
     fn has_digest(&self, given: &str) -> bool {
         self.digest.is_some_and(|digest| is_same(digest, given))
     }
@@ -63,7 +63,7 @@ impl Way<'_> {
     }
 }
 
-impl Logins {
+impl Authenticator {
     /// Creates the authenticator for a node whose `default` user has `password`. `is_unlocked` is
     /// ignored without a password, because every client would otherwise get all permissions.
     pub fn new(password: Option<&str>, is_unlocked: bool) -> Self {
@@ -81,35 +81,43 @@ impl Logins {
     /// required.
     pub fn anybody(&self, users: &Users) -> Option<Caller> {
         match users.get(DEFAULT_USER) {
-            Some(known) => {
-                Proof::Nothing.holds_for(&known.user).then(|| Caller::of(known, Proof::Nothing))
-            }
+            Some(known) => Credentials::Nothing
+                .holds_for(&known.user)
+                .then(|| Caller::of(known, Credentials::Nothing)),
             None => self.password.is_none().then_some(Caller::Free(AclVersion::IMPLIED)),
         }
     }
 
     /// Returns the identity of a client that sends no password: the user named in its TLS
-    /// certificate, or else the result of [`Logins::anybody`].
+    /// certificate, or else the result of [`Authenticator::anybody`].
     pub fn unasked(&self, users: &Users, certified_names: &[String]) -> Option<Caller> {
         let certified = users.certified(certified_names).ok();
-        certified.map(|known| Caller::of(known, Proof::Certificate)).or_else(|| self.anybody(users))
+        certified
+            .map(|known| Caller::of(known, Credentials::Certificate))
+            .or_else(|| self.anybody(users))
     }
 
     /// Returns all credentials accepted for the user `name`. A login uses the first one that
     /// matches the client's password.
-    pub fn ways<'a>(&'a self, users: &'a Users, name: &[u8]) -> Vec<Way<'a>> {
-        let own = |rights| Way { digest: self.password.as_deref(), caller: Caller::Free(rights) };
+    pub fn ways<'a>(&'a self, users: &'a Users, name: &[u8]) -> Vec<AcceptedLogin<'a>> {
+        let own = |rights| AcceptedLogin {
+            digest: self.password.as_deref(),
+            caller: Caller::Free(rights),
+        };
         let Some(known) = users.get(name) else {
             return Vec::from_iter((name == DEFAULT_USER).then(|| own(AclVersion::IMPLIED)));
         };
         let is_unlocked = self.is_unlocked && name == DEFAULT_USER;
         let mut ways = Vec::from_iter(is_unlocked.then(|| own(AclVersion::TRUSTED)));
-        if Proof::Nothing.holds_for(&known.user) {
-            ways.push(Way { digest: None, caller: Caller::of(known, Proof::Nothing) });
+        if Credentials::Nothing.holds_for(&known.user) {
+            ways.push(AcceptedLogin {
+                digest: None,
+                caller: Caller::of(known, Credentials::Nothing),
+            });
         } else if known.user.is_on() {
-            ways.extend(known.user.digests().iter().map(|digest| Way {
+            ways.extend(known.user.digests().iter().map(|digest| AcceptedLogin {
                 digest: Some(digest),
-                caller: Caller::of(known, Proof::Password(digest.clone())),
+                caller: Caller::of(known, Credentials::Password(digest.clone())),
             }));
         }
         ways
@@ -121,7 +129,7 @@ impl Logins {
         Some(match self.ways(users, name).into_iter().find(|way| way.admits(&given))?.caller {
             // Record the password even if none is needed, so that the login stays valid when the
             // user is later given this password.
-            Caller::Known(known, _) => Caller::Known(known, Proof::Password(given)),
+            Caller::Known(known, _) => Caller::Known(known, Credentials::Password(given)),
             free @ Caller::Free(_) => free,
         })
     }
@@ -157,15 +165,15 @@ impl Logins {
             has_it && known.user.is_on() && !(of_node.is_some() && known.user.has_only_roles())
         });
         let holder = holders.min_by_key(|known| known.user.has_only_roles());
-        holder.map(|known| Caller::of(known, Proof::Password(given))).or(of_node)
+        holder.map(|known| Caller::of(known, Credentials::Password(given))).or(of_node)
     }
 
     /// Returns the credentials of `caller` if a lagging node could have accepted them because its
     /// ACL users were outdated. Such a login is checked again after a read barrier.
-    pub fn to_confirm(&self, caller: &Caller) -> Option<Proof> {
+    pub fn to_confirm(&self, caller: &Caller) -> Option<Credentials> {
         match caller {
             Caller::Known(_, proof) => Some(proof.clone()),
-            Caller::Free(AclVersion::IMPLIED) => self.password.clone().map(Proof::Password),
+            Caller::Free(AclVersion::IMPLIED) => self.password.clone().map(Credentials::Password),
             Caller::Free(_) => None,
         }
     }

@@ -5,11 +5,11 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::{AclVersion, DEFAULT_USER, Known, User, Users, digest};
+use super::{AclVersion, DEFAULT_USER, StoredUser, User, Users, digest};
 
 /// The credentials that a client presented when it logged in.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Proof {
+pub enum Credentials {
     /// No credentials, because the user required no password.
     Nothing,
     /// A password, stored as its SHA-256 hash.
@@ -18,8 +18,8 @@ pub enum Proof {
     Certificate,
 }
 
-impl Proof {
-    /// Hashes `password` into a [`Proof::Password`].
+impl Credentials {
+    /// Hashes `password` into a [`Credentials::Password`].
     pub fn password(password: &[u8]) -> Self {
         Self::Password(digest(password))
     }
@@ -42,12 +42,12 @@ pub enum Caller {
     /// if the node was started with `--unlock`.
     Free(AclVersion),
     /// A stored ACL user, and the credentials with which the client logged in.
-    Known(Arc<Known>, Proof),
+    Known(Arc<StoredUser>, Credentials),
 }
 
 /// Why a login is no longer valid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Ended {
+pub enum LogoutReason {
     /// The user was deleted, or the client logged in as the implicit `default` user and ACL rules
     /// have since been stored for `default`.
     UserGone,
@@ -61,21 +61,24 @@ impl Caller {
     ///
     /// # Errors
     /// The login is no longer valid.
-    pub fn now<'a>(&self, users: &'a Users) -> Result<(AclVersion, Option<&'a Arc<Known>>), Ended> {
+    pub fn now<'a>(
+        &self,
+        users: &'a Users,
+    ) -> Result<(AclVersion, Option<&'a Arc<StoredUser>>), LogoutReason> {
         let (known, proof) = match self {
             Self::Free(rights) if users.uphold(*rights) => return Ok((*rights, None)),
-            Self::Free(_) => return Err(Ended::UserGone),
+            Self::Free(_) => return Err(LogoutReason::UserGone),
             Self::Known(known, proof) => (known, proof),
         };
         match users.get(&known.name).filter(|now| now.born == known.born) {
             Some(now) if proof.holds_for(&now.user) => Ok((now.acl_version, Some(now))),
-            Some(_) => Err(Ended::Revoked),
-            None => Err(Ended::UserGone),
+            Some(_) => Err(LogoutReason::Revoked),
+            None => Err(LogoutReason::UserGone),
         }
     }
 
     /// Creates the identity of a client that has logged in as the stored user `known` with `proof`.
-    pub fn of(known: &Arc<Known>, proof: Proof) -> Self {
+    pub fn of(known: &Arc<StoredUser>, proof: Credentials) -> Self {
         Self::Known(Arc::clone(known), proof)
     }
 

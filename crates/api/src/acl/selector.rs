@@ -5,12 +5,12 @@ use crate::command::subcommand::{self, Subcommand};
 use crate::command::{self, Categories, Flags};
 use crate::{Args, CommandId, Kind, Spec, glob};
 
-use super::allowed::{Allowed, Named, named, place};
+use super::allowed::{AllowedCommands, RuleTarget, named, place};
 use super::denied::Denied;
 
 /// The reason why an ACL rule is invalid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Wrong {
+pub enum RuleError {
     /// The rule names an unknown command or category.
     #[error("Unknown command or category name in ACL")]
     Unknown,
@@ -132,10 +132,10 @@ pub(super) struct Selector {
     keys: Patterns,
     all_channels: bool,
     channels: Patterns,
-    pub(super) allowed: Allowed,
+    pub(super) allowed: AllowedCommands,
     /// The commands on versioned keys that the rules allow by name or through `@versioned`. `+@all`
     /// does not count, because it may have been granted before versioned keys existed.
-    versioned: Allowed,
+    versioned: AllowedCommands,
     /// The rules start from `+@all`, so commands of later versions are allowed, too.
     is_open: bool,
     /// The rules applied since the last `+@all` or `-@all`, in order: `+get`, `-@write`.
@@ -149,8 +149,8 @@ impl Default for Selector {
             keys: Patterns::default(),
             all_channels: false,
             channels: Patterns::default(),
-            allowed: Allowed::all_or_none(false),
-            versioned: Allowed::all_or_none(false),
+            allowed: AllowedCommands::all_or_none(false),
+            versioned: AllowedCommands::all_or_none(false),
             is_open: false,
             rules: Vec::new(),
         }
@@ -169,7 +169,7 @@ pub(super) fn has_spaces(text: &[u8]) -> bool {
 /// Methods that apply ACL rules.
 impl Selector {
     /// Applies one rule.
-    pub(super) fn set(&mut self, rule: &[u8]) -> Result<(), Wrong> {
+    pub(super) fn set(&mut self, rule: &[u8]) -> Result<(), RuleError> {
         match rule {
             _ if is(rule, ["allkeys", "~*"]) => {
                 (self.all_keys, self.keys) = (true, Patterns::default());
@@ -192,44 +192,44 @@ impl Selector {
             }
             [b'&', pattern @ ..] => self.add_channel(pattern)?,
             [sign @ (b'+' | b'-'), name @ ..] => self.change_commands(*sign == b'+', name)?,
-            _ => return Err(Wrong::Syntax),
+            _ => return Err(RuleError::Syntax),
         }
         Ok(())
     }
 
     fn begin_with(&mut self, all: bool) {
-        (self.allowed, self.is_open) = (Allowed::all_or_none(all), all);
-        self.versioned = Allowed::all_or_none(false);
+        (self.allowed, self.is_open) = (AllowedCommands::all_or_none(all), all);
+        self.versioned = AllowedCommands::all_or_none(false);
         self.rules.clear();
     }
 
-    fn add_key(&mut self, access: Access, pattern: &[u8]) -> Result<(), Wrong> {
+    fn add_key(&mut self, access: Access, pattern: &[u8]) -> Result<(), RuleError> {
         if self.all_keys {
-            return Err(Wrong::BehindAllKeys);
+            return Err(RuleError::BehindAllKeys);
         }
         if has_spaces(pattern) {
-            return Err(Wrong::Syntax);
+            return Err(RuleError::Syntax);
         }
         self.keys.add(access, pattern);
         Ok(())
     }
 
-    fn add_channel(&mut self, pattern: &[u8]) -> Result<(), Wrong> {
+    fn add_channel(&mut self, pattern: &[u8]) -> Result<(), RuleError> {
         if self.all_channels {
-            return Err(Wrong::BehindAllChannels);
+            return Err(RuleError::BehindAllChannels);
         }
         if has_spaces(pattern) {
-            return Err(Wrong::Syntax);
+            return Err(RuleError::Syntax);
         }
         self.channels.add(Access { reads: true, writes: true }, pattern);
         Ok(())
     }
 
-    fn change_commands(&mut self, allow: bool, name: &[u8]) -> Result<(), Wrong> {
+    fn change_commands(&mut self, allow: bool, name: &[u8]) -> Result<(), RuleError> {
         // Rules are stored as text, and anything may follow a `|`. Text with spaces would be read
         // back as several rules.
         if name.contains(&b'|') && has_spaces(name) {
-            return Err(Wrong::Spaces);
+            return Err(RuleError::Spaces);
         }
         change(&mut self.allowed, allow, name)?;
         let name = name.to_ascii_lowercase();
@@ -268,45 +268,45 @@ fn format_of(name: &[u8]) -> u64 {
 }
 
 /// Allows or forbids the command or the category that a rule names.
-fn change(allowed: &mut Allowed, allow: bool, name: &[u8]) -> Result<(), Wrong> {
+fn change(allowed: &mut AllowedCommands, allow: bool, name: &[u8]) -> Result<(), RuleError> {
     if let [b'@', category @ ..] = name {
-        allowed.change_category(Categories::named(category).ok_or(Wrong::Unknown)?, allow);
+        allowed.change_category(Categories::named(category).ok_or(RuleError::Unknown)?, allow);
     } else if let Some(what) = named(name) {
         allowed.change(what, allow);
     } else if let Some(at) = name.iter().rposition(|byte| *byte == b'|').filter(|_| allow) {
         let (container, first) = name.split_at(at);
         match (named(container), first) {
-            (None, _) => return Err(Wrong::Unknown),
-            (Some(Named::Subcommand(_)), _) => return Err(Wrong::FirstArgOfSubcommand),
-            (Some(_), [_]) => return Err(Wrong::Syntax),
+            (None, _) => return Err(RuleError::Unknown),
+            (Some(RuleTarget::Subcommand(_)), _) => return Err(RuleError::FirstArgOfSubcommand),
+            (Some(_), [_]) => return Err(RuleError::Syntax),
             // The command has subcommands, and the word after the `|` is not one of them.
-            (Some(Named::Command(spec)), _) if subcommand::of(spec.id).next().is_some() => {
-                return Err(Wrong::Unknown);
+            (Some(RuleTarget::Command(spec)), _) if subcommand::of(spec.id).next().is_some() => {
+                return Err(RuleError::Unknown);
             }
-            (Some(Named::Command(spec)), [_, first @ ..]) => allowed.allow_with(spec, first),
-            (Some(Named::Command(_) | Named::Missing), _) => {}
+            (Some(RuleTarget::Command(spec)), [_, first @ ..]) => allowed.allow_with(spec, first),
+            (Some(RuleTarget::Command(_) | RuleTarget::Missing), _) => {}
         }
     } else {
-        return Err(Wrong::Unknown);
+        return Err(RuleError::Unknown);
     }
     Ok(())
 }
 
 /// Parses `RW~pattern`, `R~pattern` or `W~pattern`.
-fn access(rule: &[u8]) -> Result<(Access, &[u8]), Wrong> {
-    let end = rule.iter().position(|byte| *byte == b'~').ok_or(Wrong::Syntax)?;
+fn access(rule: &[u8]) -> Result<(Access, &[u8]), RuleError> {
+    let end = rule.iter().position(|byte| *byte == b'~').ok_or(RuleError::Syntax)?;
     let (letters, pattern) = rule.split_at(end);
     let mut access = Access { reads: false, writes: false };
     for letter in letters {
         match letter.to_ascii_uppercase() {
             b'R' if !access.reads => access.reads = true,
             b'W' if !access.writes => access.writes = true,
-            _ => return Err(Wrong::Syntax),
+            _ => return Err(RuleError::Syntax),
         }
     }
     // Without `R` or `W` the pattern would allow nothing, which must be a typo.
     if letters.is_empty() {
-        return Err(Wrong::Syntax);
+        return Err(RuleError::Syntax);
     }
     Ok((access, pattern.get(1..).unwrap_or_default()))
 }

@@ -108,31 +108,31 @@ fn a_user_survives_encoding_whatever_its_patterns_contain() {
 #[test]
 fn an_invalid_rule_is_rejected_with_the_redis_error_message() {
     let cases = [
-        ("hello", Wrong::Syntax),
-        ("+nosuch", Wrong::Unknown),
-        ("-nosuch", Wrong::Unknown),
-        ("+config|nosuch", Wrong::Unknown),
-        ("-get|x", Wrong::Unknown),
-        ("+get|", Wrong::Syntax),
-        ("+config|get|x", Wrong::FirstArgOfSubcommand),
-        ("+@nosuch", Wrong::Unknown),
-        ("%~a", Wrong::Syntax),
-        ("%RX~a", Wrong::Syntax),
-        ("%R", Wrong::Syntax),
-        ("~a b", Wrong::Syntax),
-        ("&a\0", Wrong::Syntax),
-        ("<nosuch", Wrong::NoSuchPassword),
-        ("#12", Wrong::BadDigest),
-        ("(+nosuch)", Wrong::Unknown),
-        ("(on)", Wrong::Syntax),
-        ("+kv.get", Wrong::Unknown),
+        ("hello", RuleError::Syntax),
+        ("+nosuch", RuleError::Unknown),
+        ("-nosuch", RuleError::Unknown),
+        ("+config|nosuch", RuleError::Unknown),
+        ("-get|x", RuleError::Unknown),
+        ("+get|", RuleError::Syntax),
+        ("+config|get|x", RuleError::FirstArgOfSubcommand),
+        ("+@nosuch", RuleError::Unknown),
+        ("%~a", RuleError::Syntax),
+        ("%RX~a", RuleError::Syntax),
+        ("%R", RuleError::Syntax),
+        ("~a b", RuleError::Syntax),
+        ("&a\0", RuleError::Syntax),
+        ("<nosuch", RuleError::NoSuchPassword),
+        ("#12", RuleError::BadDigest),
+        ("(+nosuch)", RuleError::Unknown),
+        ("(on)", RuleError::Syntax),
+        ("+kv.get", RuleError::Unknown),
     ];
     for (rule, why) in cases {
         assert_eq!(User::default().set(rule.as_bytes()), Err(why), "{rule}");
     }
-    assert_eq!(user("~*").set(b"~a"), Err(Wrong::BehindAllKeys));
-    assert_eq!(user("&*").set(b"&a"), Err(Wrong::BehindAllChannels));
-    assert!(Wrong::BadDigest.to_string().starts_with("The password hash must be exactly 64"));
+    assert_eq!(user("~*").set(b"~a"), Err(RuleError::BehindAllKeys));
+    assert_eq!(user("&*").set(b"&a"), Err(RuleError::BehindAllChannels));
+    assert!(RuleError::BadDigest.to_string().starts_with("The password hash must be exactly 64"));
     assert_eq!(merge([b"(+get".as_slice(), b"~a"]), Err(b"(+get".as_slice()));
 }
 
@@ -145,7 +145,7 @@ fn no_rule_with_a_space_is_stored_as_several() {
             assert!(User::default().set(rule.as_bytes()).is_err(), "{rule:?}");
         }
     }
-    assert_eq!(User::default().set(b"+select|0 ~* +@all"), Err(Wrong::Spaces));
+    assert_eq!(User::default().set(b"+select|0 ~* +@all"), Err(RuleError::Spaces));
     let mut user = User::default();
     user.set(b">pass +@all").unwrap();
     assert_eq!(User::decode(&user.encode()), user);
@@ -423,7 +423,7 @@ fn with_roles(rules: &[(&'static str, &str)], change: impl FnOnce(&mut Roles)) -
     let (mut users, mut roles) = (Users::default(), Roles::default());
     for ((name, rules), revision) in rules.iter().zip(10..) {
         let (name, acl_version) = (name.as_bytes().into(), AclVersion(revision));
-        users.put(Known {
+        users.put(StoredUser {
             name,
             user: user(rules),
             born: revision,
@@ -448,7 +448,7 @@ fn may(users: &Users, name: &str, line: &str) -> bool {
 #[test]
 fn a_watch_survives_changes_to_other_roles_but_not_losing_a_permission_gained_later() {
     let mut users = with_roles(&[("ann", "role:f")], |_| ());
-    let (mut rights, first) = (WatchRights::of(&users, AclVersion(10)), users.roles().clone());
+    let (mut rights, first) = (WatchPermissions::of(&users, AclVersion(10)), users.roles().clone());
     let set = |users: &mut Users, name: &[u8], role: Option<Role>, narrowed| {
         let mut roles = Roles::clone(users.roles());
         roles.set(name, role);
@@ -515,12 +515,12 @@ fn with_authentication_enabled_default_needs_a_password_to_access_versioned_keys
             ["SET k v", "INFO", "SENTINEL MASTERS"].iter().all(|it| may(&users, "default", it))
         );
         assert!(!users.get(DEFAULT_USER).unwrap().user.may_back_up());
-        let logins = Logins::default();
+        let logins = Authenticator::default();
         assert!(logins.anybody(&users).is_none() && logins.bearer(&users, b"any").is_none());
         assert!(logins.named(&users, DEFAULT_USER, b"any").is_none());
         assert!(!users.uphold(AclVersion::IMPLIED) && !users.uphold(AclVersion(10)));
     }
-    let roster = Roster::default();
+    let roster = SharedUsers::default();
     roster.follow(&enabled(&[]));
     roster.set_password(b"file");
     let own = roster.users();

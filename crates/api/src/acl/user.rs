@@ -13,7 +13,7 @@ use crate::{Args, CommandId, OwnedArgs, Spec};
 
 use super::denied::Denied;
 use super::roles::{ROOT, Role, Roles};
-use super::selector::{Access, Selector, Wrong};
+use super::selector::{Access, RuleError, Selector};
 
 /// The prefix of a rule that grants a role.
 const ROLE: &[u8] = b"role:";
@@ -109,7 +109,7 @@ impl User {
     ///
     /// # Errors
     /// The rule is invalid. The user is left unchanged.
-    pub fn set(&mut self, rule: &[u8]) -> Result<(), Wrong> {
+    pub fn set(&mut self, rule: &[u8]) -> Result<(), RuleError> {
         let word = rule.to_ascii_lowercase();
         match (word.as_slice(), rule) {
             (b"", _) => {}
@@ -135,7 +135,7 @@ impl User {
             }
             _ if word.starts_with(ROLE) => {
                 let name = rule.get(ROLE.len()..).filter(|it| !it.is_empty() && super::is_name(it));
-                self.set_role(name.ok_or(Wrong::Syntax)?, true);
+                self.set_role(name.ok_or(RuleError::Syntax)?, true);
             }
             _ => Arc::make_mut(&mut self.root).set(rule)?,
         }
@@ -178,19 +178,19 @@ impl User {
         }
     }
 
-    fn remove_password(&mut self, digest: &str) -> Result<(), Wrong> {
+    fn remove_password(&mut self, digest: &str) -> Result<(), RuleError> {
         let at = self.digests.iter().position(|known| known == digest);
-        Arc::make_mut(&mut self.digests).remove(at.ok_or(Wrong::NoSuchPassword)?);
+        Arc::make_mut(&mut self.digests).remove(at.ok_or(RuleError::NoSuchPassword)?);
         Ok(())
     }
 }
 
-fn checked(digits: &[u8]) -> Result<String, Wrong> {
+fn checked(digits: &[u8]) -> Result<String, RuleError> {
     let is_digit = |digit: &u8| matches!(digit, b'0'..=b'9' | b'a'..=b'f');
     let text = std::str::from_utf8(digits).ok();
     text.filter(|text| text.len() == DIGEST_DIGITS && digits.iter().all(is_digit))
         .map(str::to_owned)
-        .ok_or(Wrong::BadDigest)
+        .ok_or(RuleError::BadDigest)
 }
 
 /// Methods that format and parse a user.

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::{DEFAULT_USER, Proof, ROOT, Roles, User};
+use super::{Credentials, DEFAULT_USER, ROOT, Roles, User};
 
 /// Identifies the user permissions against which a command was checked. The version is logged with
 /// the command, so that the command has no effect if the permissions are revoked before it is
@@ -39,7 +39,7 @@ impl AclVersion {
 
 /// A stored ACL user, with its name and revisions.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Known {
+pub struct StoredUser {
     /// The user's name.
     pub name: Bytes,
     /// The user's passwords and permissions.
@@ -61,22 +61,22 @@ pub type UserChanges = BTreeMap<Bytes, Option<User>>;
 /// etcd authentication.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Users {
-    by_name: BTreeMap<Bytes, Arc<Known>>,
-    by_acl_version: BTreeMap<AclVersion, Arc<Known>>,
+    by_name: BTreeMap<Bytes, Arc<StoredUser>>,
+    by_acl_version: BTreeMap<AclVersion, Arc<StoredUser>>,
     /// The stored form of the users whose permissions depend on roles: role holders and `default`.
-    records: BTreeMap<Bytes, Arc<Known>>,
+    records: BTreeMap<Bytes, Arc<StoredUser>>,
     roles: Arc<Roles>,
 }
 
 impl Users {
     /// Returns the user `name` with its effective permissions.
-    pub fn get(&self, name: &[u8]) -> Option<&Arc<Known>> {
+    pub fn get(&self, name: &[u8]) -> Option<&Arc<StoredUser>> {
         self.by_name.get(name)
     }
 
     /// Returns the user `name` as stored, before roles are applied. For `default`, this can return
     /// `None` even if `get` returns a user.
-    pub fn record(&self, name: &[u8]) -> Option<&Arc<Known>> {
+    pub fn record(&self, name: &[u8]) -> Option<&Arc<StoredUser>> {
         self.records.get(name).or_else(|| self.get(name).filter(|_| name != DEFAULT_USER))
     }
 
@@ -92,7 +92,7 @@ impl Users {
     /// While `default` is a guest, a holder of the role `root` also gets the rules of `default`.
     /// That user could obtain the same permissions by disabling authentication, which would expose
     /// the cluster to all clients (`docs/design/etcd.md`).
-    pub fn as_operator<'a>(&self, known: &'a Known) -> Cow<'a, Known> {
+    pub fn as_operator<'a>(&self, known: &'a StoredUser) -> Cow<'a, StoredUser> {
         let mut operator = Cow::Borrowed(known);
         if known.user.is_root()
             && let Some(default) = self.get(DEFAULT_USER)
@@ -109,7 +109,7 @@ impl Users {
     pub fn passwords_for_nodes(&self, own: Option<&str>) -> Option<Vec<String>> {
         let own = own.map(|digest| vec![digest.to_owned()]);
         let Some(default) = self.get(DEFAULT_USER).map(|known| &known.user) else { return own };
-        if Proof::Nothing.holds_for(default) {
+        if Credentials::Nothing.holds_for(default) {
             return own;
         }
         let root = self.get(ROOT).map(|known| &known.user).filter(|root| root.is_root());
@@ -134,7 +134,7 @@ impl Users {
     ///
     /// # Errors
     /// No such user exists, or the user cannot log in with a certificate.
-    pub fn certified(&self, names: &[String]) -> Result<&Arc<Known>, &'static str> {
+    pub fn certified(&self, names: &[String]) -> Result<&Arc<StoredUser>, &'static str> {
         match names.iter().find_map(|name| self.get(name.as_bytes())) {
             None => Err("no user has this name"),
             // Many tools put `default` into a certificate when they are given no name.
@@ -149,12 +149,12 @@ impl Users {
     }
 
     /// Returns the user whose current ACL version is `acl_version`.
-    pub fn of_acl_version(&self, acl_version: AclVersion) -> Option<&Arc<Known>> {
+    pub fn of_acl_version(&self, acl_version: AclVersion) -> Option<&Arc<StoredUser>> {
         self.by_acl_version.get(&acl_version)
     }
 
     /// All users, in the order of their names.
-    pub fn iter(&self) -> impl Iterator<Item = &Arc<Known>> {
+    pub fn iter(&self) -> impl Iterator<Item = &Arc<StoredUser>> {
         self.by_name.values()
     }
 
@@ -186,7 +186,7 @@ impl Users {
     }
 
     /// Inserts a user, replacing any user with the same name.
-    pub fn put(&mut self, known: Known) {
+    pub fn put(&mut self, known: StoredUser) {
         self.records.remove(&known.name);
         if known.name == DEFAULT_USER || !known.user.roles().is_empty() {
             self.records.insert(known.name.clone(), Arc::new(known.clone()));
@@ -197,10 +197,11 @@ impl Users {
     /// Replaces the roles and recomputes the effective permissions of the affected users.
     pub fn set_roles(&mut self, roles: Roles) {
         self.roles = Arc::new(roles);
-        let mut records = Vec::from_iter(self.records.values().map(|known| Known::clone(known)));
+        let mut records =
+            Vec::from_iter(self.records.values().map(|known| StoredUser::clone(known)));
         if self.record(DEFAULT_USER).is_none() {
             self.leave(DEFAULT_USER);
-            records.extend((self.roles.enabled > 0).then(|| Known {
+            records.extend((self.roles.enabled > 0).then(|| StoredUser {
                 name: Bytes::from_static(DEFAULT_USER),
                 user: User::implied(None),
                 born: 0,
@@ -213,7 +214,7 @@ impl Users {
 
     /// Applies the roles to a stored user. All members must compute the same ACL version here,
     /// because it decides whether an entry takes effect.
-    fn with_roles(&self, mut known: Known) -> Known {
+    fn with_roles(&self, mut known: StoredUser) -> StoredUser {
         let Roles { narrowed, enabled, .. } = *self.roles;
         if !known.user.roles().is_empty() {
             known.user.all_roles = Some(Arc::clone(&self.roles));
@@ -235,7 +236,7 @@ impl Users {
     /// Stored passwords do not apply if the record was last changed at or before the revision
     /// `overridden_until`.
     fn with_node_password(&self, implied: &User, overridden_until: Option<u64>) -> Option<Self> {
-        let mut default = Known::clone(self.get(DEFAULT_USER)?);
+        let mut default = StoredUser::clone(self.get(DEFAULT_USER)?);
         if let Some(record) = self.record(DEFAULT_USER) {
             let is_overridden = overridden_until.is_some_and(|until| record.changed <= until);
             if !is_overridden && !record.user.has_no_password() {
@@ -273,7 +274,7 @@ impl Users {
                 continue;
             };
             let record = self.record(name);
-            users.put(Known {
+            users.put(StoredUser {
                 name: name.clone(),
                 user: user.clone(),
                 born: record.map_or(0, |known| known.born),
@@ -284,7 +285,7 @@ impl Users {
         changed
     }
 
-    fn enter(&mut self, known: Known) {
+    fn enter(&mut self, known: StoredUser) {
         self.leave(&known.name);
         let known = Arc::new(known);
         self.by_acl_version.insert(known.acl_version, Arc::clone(&known));
@@ -310,7 +311,7 @@ impl Users {
 /// Invariant: on a node with a password, the published `default` always requires a password. The
 /// checks of the listen addresses rely on this, because they run before the users are loaded.
 #[derive(Default)]
-pub struct Roster {
+pub struct SharedUsers {
     applied: RefCell<Arc<Users>>,
     /// The applied users, with the pending changes and this node's password for `default`.
     users: RefCell<Arc<Users>>,
@@ -323,13 +324,13 @@ pub struct Roster {
     listeners: RefCell<Vec<Rc<dyn Fn()>>>,
 }
 
-impl std::fmt::Debug for Roster {
+impl std::fmt::Debug for SharedUsers {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Roster").field("users", &self.users.borrow().len()).finish_non_exhaustive()
     }
 }
 
-impl Roster {
+impl SharedUsers {
     /// Returns the current users.
     pub fn users(&self) -> Arc<Users> {
         Arc::clone(&self.users.borrow())
@@ -376,14 +377,15 @@ impl Roster {
         self.publish();
     }
 
-    /// Makes the next change to `default` end the effect of [`Roster::override_stored_passwords`].
-    /// The member must have caught up, because a replayed change would otherwise count as new.
+    /// Makes the next change to `default` end the effect of
+    /// [`SharedUsers::override_stored_passwords`]. The member must have caught up, because a
+    /// replayed change would otherwise count as new.
     pub fn end_override_at_next_change(&self) {
         let changed = self.applied.borrow().record(DEFAULT_USER).map(|record| record.changed);
         self.overridden_until.set(changed);
     }
 
-    /// Ends the effect of [`Roster::override_stored_passwords`].
+    /// Ends the effect of [`SharedUsers::override_stored_passwords`].
     pub fn end_override(&self) {
         self.overridden_until.set(None);
         self.publish();
@@ -407,9 +409,9 @@ mod tests {
     use super::*;
     use crate::acl::digest;
 
-    fn known(name: &'static str, acl_version: u64) -> Known {
+    fn known(name: &'static str, acl_version: u64) -> StoredUser {
         let name = Bytes::from_static(name.as_bytes());
-        Known {
+        StoredUser {
             name,
             user: User::default(),
             born: 7,
@@ -440,9 +442,10 @@ mod tests {
     }
 
     /// Applies a record of `default` with `rules`, and returns the passwords that then work.
-    fn store_default(roster: &Roster, revision: u64, rules: &str) -> Vec<&'static str> {
+    fn store_default(roster: &SharedUsers, revision: u64, rules: &str) -> Vec<&'static str> {
         let mut users = Users::clone(&roster.users());
-        users.put(Known { user: User::decode(rules.as_bytes()), ..known("default", revision) });
+        users
+            .put(StoredUser { user: User::decode(rules.as_bytes()), ..known("default", revision) });
         roster.follow(&Arc::new(users));
         let users = roster.users();
         let default = &users.get(DEFAULT_USER).unwrap().user;
@@ -452,7 +455,7 @@ mod tests {
     #[test]
     fn a_node_with_a_password_never_publishes_a_default_user_without_one() {
         for enabled in [0, 5] {
-            let (roster, mut users) = (Roster::default(), Users::default());
+            let (roster, mut users) = (SharedUsers::default(), Users::default());
             let mut roles = Roles::default();
             roles.enabled = enabled;
             users.set_roles(roles);
@@ -481,8 +484,10 @@ mod tests {
             ("on nopass", 5, None, Some(vec![&root])),
         ] {
             let mut users = Users::default();
-            users.put(Known { user: User::decode(default.as_bytes()), ..known("default", 10) });
-            users.put(Known { user: User::decode(b"on >root role:root"), ..known("root", 11) });
+            users
+                .put(StoredUser { user: User::decode(default.as_bytes()), ..known("default", 10) });
+            users
+                .put(StoredUser { user: User::decode(b"on >root role:root"), ..known("root", 11) });
             let mut roles = Roles::default();
             roles.enabled = enabled;
             users.set_roles(roles);
@@ -493,7 +498,7 @@ mod tests {
 
     #[test]
     fn an_override_covers_replayed_passwords_and_ends_at_the_next_change() {
-        let roster = Roster::default();
+        let roster = SharedUsers::default();
         roster.set_password(b"node");
         roster.override_stored_passwords();
         assert_eq!(store_default(&roster, 10, "on >stored"), ["node"]);
@@ -505,7 +510,7 @@ mod tests {
 
     #[test]
     fn a_pending_change_applies_to_logins_at_once_and_permits_no_write_until_it_is_stored() {
-        let roster = Roster::default();
+        let roster = SharedUsers::default();
         let wanted = User::decode(b"on >node");
         roster.set_pending(UserChanges::from([
             (Bytes::from_static(DEFAULT_USER), Some(wanted)),
@@ -514,7 +519,7 @@ mod tests {
         for (rules, is_stored) in [("on >stored", false), ("on >node", true)] {
             let mut users = Users::default();
             users.put(known("ann", 9));
-            users.put(Known { user: User::decode(rules.as_bytes()), ..known("default", 10) });
+            users.put(StoredUser { user: User::decode(rules.as_bytes()), ..known("default", 10) });
             roster.follow(&Arc::new(users));
             let published = roster.users();
             let default = published.get(DEFAULT_USER).unwrap();
@@ -528,7 +533,7 @@ mod tests {
 
     #[test]
     fn listeners_are_called_only_when_the_users_change() {
-        let (roster, heard) = (Roster::default(), Rc::new(Cell::new(0)));
+        let (roster, heard) = (SharedUsers::default(), Rc::new(Cell::new(0)));
         let count = Rc::clone(&heard);
         roster.listen(move || count.set(count.get() + 1));
         let applied = Arc::clone(&roster.applied.borrow());

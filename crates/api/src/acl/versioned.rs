@@ -3,7 +3,7 @@
 use std::cell::OnceCell;
 
 use crate::command::{self, Family};
-use crate::versioned::parse::{self, Lease, OwnKeys, Within};
+use crate::versioned::parse::{self, KeyRestriction, Lease, PermittedKeys};
 use crate::versioned::{Footprint, KeyRange, Ranges, UsedRange};
 use crate::{Args, CommandId as Id, OwnedArgs, OwnedCall, Spec, glob};
 
@@ -30,7 +30,7 @@ fn named_in_rules(spec: &'static Spec) -> &'static Spec {
 
 /// Returns the access that a lease command needs to the lease's keys, and the keys to which the
 /// command is confined.
-fn keys_of_lease(lease: Lease) -> Option<(Access, Within)> {
+fn keys_of_lease(lease: Lease) -> Option<(Access, KeyRestriction)> {
     match lease {
         Lease::Revoke(_, within) | Lease::KeepAlive(_, within) => Some((WRITE, within)),
         Lease::TimeToLive(request, within) if request.keys => Some((READ, within)),
@@ -40,7 +40,7 @@ fn keys_of_lease(lease: Lease) -> Option<(Access, Within)> {
 
 /// The keys that a user may access with one command, through its roles and through a selector that
 /// allows the command.
-struct Reach<'a> {
+struct AllowedKeys<'a> {
     user: &'a User,
     selector: Option<&'a Selector>,
     /// The union of all readable ranges, and that of all writable ones. They are built on demand,
@@ -48,7 +48,7 @@ struct Reach<'a> {
     merged: [OnceCell<Ranges>; 2],
 }
 
-impl Reach<'_> {
+impl AllowedKeys<'_> {
     fn denial(&self, id: Id, args: Args<'_>) -> Option<Denied> {
         let is_allowed = match id {
             // A compaction discards the history of all keys.
@@ -71,7 +71,7 @@ impl Reach<'_> {
             return true;
         }
         let Some((access, within)) = keys_of_lease(lease) else { return true };
-        let is_own = |OwnKeys { ranges, patterns }: OwnKeys| {
+        let is_own = |PermittedKeys { ranges, patterns }: PermittedKeys| {
             ranges.iter().all(|range| self.covers(range, access))
                 && patterns.iter().all(|given| self.patterns(access).any(|own| own == given))
         };
@@ -120,11 +120,19 @@ impl Reach<'_> {
 }
 
 impl User {
-    fn reaches(&self, spec: &'static Spec, args: Args<'_>) -> impl Iterator<Item = Reach<'_>> {
+    fn reaches(
+        &self,
+        spec: &'static Spec,
+        args: Args<'_>,
+    ) -> impl Iterator<Item = AllowedKeys<'_>> {
         let selectors = self.selectors().filter(|it| it.allows_versioned(spec, args.get(1)));
         let of_roles = (!self.roles().is_empty()).then_some(None);
         let all = Vec::from_iter(selectors.map(Some).chain(of_roles));
-        all.into_iter().map(|selector| Reach { user: self, selector, merged: Default::default() })
+        all.into_iter().map(|selector| AllowedKeys {
+            user: self,
+            selector,
+            merged: Default::default(),
+        })
     }
 
     /// As [`User::check`], for a command on versioned keys.

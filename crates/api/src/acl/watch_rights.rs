@@ -3,20 +3,20 @@
 
 use std::sync::Arc;
 
-use super::{AclVersion, Known, Role, Users};
+use super::{AclVersion, Role, StoredUser, Users};
 
 /// The permissions with which a stream's watchers were created.
 ///
 /// When any role loses a permission, all users with roles get a new ACL version. This type keeps
 /// the watches of unaffected users from being cancelled.
 #[derive(Clone, Debug)]
-pub struct WatchRights {
+pub struct WatchPermissions {
     acl_version: AclVersion,
     /// If the user holds roles: that user, and the ACL version in its stored record.
-    holder: Option<(Arc<Known>, AclVersion)>,
+    holder: Option<(Arc<StoredUser>, AclVersion)>,
 }
 
-impl WatchRights {
+impl WatchPermissions {
     /// Captures the permissions that `acl_version` currently has in `users`.
     pub fn of(users: &Users, acl_version: AclVersion) -> Self {
         let known = users.of_acl_version(acl_version).filter(|it| !it.user.roles().is_empty());

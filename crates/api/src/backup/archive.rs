@@ -9,7 +9,7 @@ use crate::shards::ShardId;
 
 /// A recovery point: the state after applying a log entry. Points sort in log order.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Point {
+pub struct RecoveryPoint {
     /// The entry's index.
     pub index: u64,
     /// The entry's timestamp, in Unix milliseconds.
@@ -18,13 +18,13 @@ pub struct Point {
 
 /// The consecutive entries in one file of the archive.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Run {
+pub struct EntryRange {
     /// The ID of the cluster that wrote the entries.
     pub cluster: String,
     /// The index of the first entry in the file.
     pub first: u64,
     /// The index and timestamp of the last entry in the file.
-    pub end: Point,
+    pub end: RecoveryPoint,
 }
 
 /// A range of log entries that is missing from the archive.
@@ -38,9 +38,9 @@ pub struct Gap {
 
 /// The end of the log archive and its most recent gap.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Reach {
+pub struct ArchiveExtent {
     /// The last archived entry. Its index is 0 if the archive is empty.
-    pub end: Point,
+    pub end: RecoveryPoint,
     /// The most recent known gap. Only a backup taken after this gap can be rolled forward to the
     /// end of the archive.
     pub missing: Gap,
@@ -49,7 +49,7 @@ pub struct Reach {
 /// A request to the archive thread. Each request accesses the backup location and may therefore
 /// hang. Errors are human-readable messages.
 #[derive(Debug)]
-pub enum Errand {
+pub enum UploadRequest {
     /// Finds the end of the archive, and any gap after the entry `since`.
     Find {
         /// The id of the cluster.
@@ -57,13 +57,13 @@ pub enum Errand {
         /// A log index near the end of the archive, so that earlier files need not be listed.
         since: u64,
         /// The channel on which the archive thread sends the result.
-        done: oneshot::Sender<Result<Reach, String>>,
+        done: oneshot::Sender<Result<ArchiveExtent, String>>,
     },
     /// Stores an archive file. The file gets its final name only after it has been read back and
     /// verified.
     Store {
         /// The range of log entries in the file.
-        run: Run,
+        run: EntryRange,
         /// A random number that makes the temporary file name unique, because two members may store
         /// the same entries.
         token: u64,
@@ -80,7 +80,7 @@ pub enum Errand {
         by: String,
         /// For the root group and each shard, an index that the archive must reach, and a time up
         /// to which no client write has followed that entry.
-        ends: Vec<Point>,
+        ends: Vec<RecoveryPoint>,
         /// The channel on which the archive thread sends the result.
         done: oneshot::Sender<Result<(), String>>,
     },
@@ -91,13 +91,13 @@ pub enum Errand {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ArchiveStatus {
     /// The last archived entry, or `None` until a member has inspected the backup location.
-    pub end: Option<Point>,
+    pub end: Option<RecoveryPoint>,
     /// The log index up to which no client write is waiting to be archived.
     pub settled: u64,
     /// The member that stored the latest archive file, or empty if unknown.
     pub by: String,
     /// The start and end of the latest point-in-time recovery window.
-    pub restorable: Option<(Point, Point)>,
+    pub restorable: Option<(RecoveryPoint, RecoveryPoint)>,
     /// How long the oldest pending entry has been waiting to be archived, in milliseconds.
     pub lag_ms: u64,
     /// True if `lag_ms` is much longer than the archive interval.

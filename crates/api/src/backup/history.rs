@@ -4,7 +4,7 @@
 use std::cell::Cell;
 use std::time::Duration;
 
-use super::archive::{ArchiveStatus, Point};
+use super::archive::{ArchiveStatus, RecoveryPoint};
 use crate::shards::ShardId;
 
 /// The maximum length of a text in the history record. Longer texts are truncated.
@@ -118,7 +118,7 @@ pub struct Failure {
 
 /// The member that is making a backup.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Maker {
+pub struct BackupOwner {
     /// The member's name.
     pub by: String,
     /// A random number, so that a restarted process does not mistake an earlier attempt for its
@@ -129,9 +129,9 @@ pub struct Maker {
 /// The start of the point-in-time recovery window, as determined by the member that created a
 /// backup.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Restorable {
+pub struct RecoveryStart {
     /// The oldest backup after which the archive has no gaps.
-    pub from: Point,
+    pub from: RecoveryPoint,
     /// The index of the last archived entry at the time of the check for gaps. The next check lists
     /// only later files.
     pub checked: u64,
@@ -143,10 +143,11 @@ pub struct Restorable {
 pub struct ShardHistory {
     /// The shard's log index in the last successful backup.
     pub last: u64,
-    /// The shard's log index in the backup [`Restorable::from`], or 0 if the index is unknown or
+    /// The shard's log index in the backup [`RecoveryStart::from`], or 0 if the index is unknown or
     /// that backup does not contain the shard.
     pub from: u64,
-    /// The index up to which the shard's archive was checked for gaps. See [`Restorable::checked`].
+    /// The index up to which the shard's archive was checked for gaps. See
+    /// [`RecoveryStart::checked`].
     pub checked: u64,
 }
 
@@ -165,12 +166,12 @@ pub struct History {
     /// The number of failures since the last successful backup.
     pub failures_in_a_row: u64,
     /// The member that is currently creating a backup, if any.
-    pub maker: Option<Maker>,
+    pub maker: Option<BackupOwner>,
     /// A verified backup whose file was about to get its final name. If the member that created the
     /// backup has stopped since, the file may or may not have that name.
     pub pending: Option<Success>,
     /// The start of the point-in-time recovery window in the location of the backup `last`.
-    pub restorable: Option<Restorable>,
+    pub restorable: Option<RecoveryStart>,
     /// The backup and archive indexes of each shard, starting with shard 1.
     pub shards: Vec<ShardHistory>,
 }
@@ -217,9 +218,9 @@ impl Decoder<'_> {
         Some(Success { at_ms, index, bytes, name, by, place })
     }
 
-    fn restorable(&mut self) -> Option<Restorable> {
-        let from = Point { index: self.number()?, at_ms: self.number()? };
-        Some(Restorable { from, checked: self.number()? })
+    fn restorable(&mut self) -> Option<RecoveryStart> {
+        let from = RecoveryPoint { index: self.number()?, at_ms: self.number()? };
+        Some(RecoveryStart { from, checked: self.number()? })
     }
 
     fn shard(&mut self) -> Option<ShardHistory> {
@@ -247,7 +248,7 @@ impl History {
         }
         put_success(&mut out, self.pending.as_ref());
         if self.restorable.is_some() || !self.shards.is_empty() {
-            let Restorable { from, checked } = self.restorable.unwrap_or_default();
+            let RecoveryStart { from, checked } = self.restorable.unwrap_or_default();
             put(&mut out, &[from.index, from.at_ms, checked], &[]);
         }
         if !self.shards.is_empty() {
@@ -269,8 +270,8 @@ impl History {
         if own.last == 0 {
             return Self::default();
         }
-        let restorable = self.restorable.filter(|_| own.from > 0).map(|it| Restorable {
-            from: Point { index: own.from, ..it.from },
+        let restorable = self.restorable.filter(|_| own.from > 0).map(|it| RecoveryStart {
+            from: RecoveryPoint { index: own.from, ..it.from },
             checked: own.checked,
         });
         let last = self.last.clone().map(|last| Success { index: own.last, ..last });
@@ -295,7 +296,7 @@ impl History {
             failure: from.optional(|it| {
                 Some(Failure { at_ms: it.number()?, by: it.text()?, reason: it.text()? })
             })?,
-            maker: from.optional(|it| Some(Maker { token: it.number()?, by: it.text()? }))?,
+            maker: from.optional(|it| Some(BackupOwner { token: it.number()?, by: it.text()? }))?,
             pending: from.optional(Decoder::success)?,
             restorable: from.restorable().filter(|it| it.from.index > 0),
             shards: (0..from.number().unwrap_or(0)).map_while(|_| from.shard()).collect(),
@@ -325,11 +326,11 @@ pub struct BackupStatus {
 /// it is compared with the timestamp of the last applied entry. That timestamp does not advance
 /// while no entries are applied, so the member's monotonic clock is also used.
 #[derive(Debug, Default)]
-pub struct Age(Cell<Option<Sighting>>);
+pub struct Age(Cell<Option<FirstSeen>>);
 
 /// The moment at which a member first saw a backup in the history.
 #[derive(Clone, Copy, Debug)]
-struct Sighting {
+struct FirstSeen {
     backup_ms: u64,
     age_ms: u64,
     uptime_ms: u64,
@@ -342,7 +343,7 @@ impl Age {
         let Some(last) = &history.last else { return uptime_ms };
         let age_ms = timestamp_ms.saturating_sub(last.at_ms);
         let first = self.0.get().filter(|first| first.backup_ms == last.at_ms);
-        let first = first.unwrap_or(Sighting { backup_ms: last.at_ms, age_ms, uptime_ms });
+        let first = first.unwrap_or(FirstSeen { backup_ms: last.at_ms, age_ms, uptime_ms });
         self.0.set(Some(first));
         age_ms.max(first.age_ms.saturating_add(uptime_ms.saturating_sub(first.uptime_ms)))
     }
@@ -373,7 +374,7 @@ mod tests {
             failure: Some(Failure { at_ms: 6, by: text(), reason: text() }),
             failures: 1,
             failures_in_a_row: 2,
-            maker: Some(Maker { by: text(), token: 7 }),
+            maker: Some(BackupOwner { by: text(), token: 7 }),
             restorable: None,
             shards: Vec::new(),
         }
@@ -388,7 +389,8 @@ mod tests {
                          \x01\x08\x04\x05\x01x\x01x\x01x";
         assert_eq!((&without_zeros[..], record.len()), (&expected[..], 24 * 8 + 10));
         assert_eq!(History::of("c", &record), full("x"));
-        let restorable = Some(Restorable { from: Point { index: 1, at_ms: 2 }, checked: 3 });
+        let restorable =
+            Some(RecoveryStart { from: RecoveryPoint { index: 1, at_ms: 2 }, checked: 3 });
         let with_archive = History { restorable, ..full("x") };
         let record = [record, [1_u64, 2, 3].map(u64::to_be_bytes).concat()].concat();
         assert_eq!((with_archive.encode(), History::of("c", &record)), (record, with_archive));
@@ -404,8 +406,9 @@ mod tests {
             [0_u64, 0, 0, 128, 9, 7, 8].map(u64::to_be_bytes).concat()
         );
         assert!(record.len() <= HISTORY_BYTES_MAX && History::of("c", &record) == history);
-        let restorable =
-            |index, checked| Some(Restorable { from: Point { index, at_ms: 2 }, checked });
+        let restorable = |index, checked| {
+            Some(RecoveryStart { from: RecoveryPoint { index, at_ms: 2 }, checked })
+        };
         history.restorable = restorable(1, 3);
         let own = history.of_shard(ShardId(2), 0);
         assert_eq!((own.last.unwrap().index, own.restorable), (9, restorable(7, 8)));

@@ -40,7 +40,7 @@ impl Consumer {
 
 /// What must happen before an account's memory is freed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Awaited {
+pub enum FreedBy {
     /// The node must execute the client's requests, so the client is not stalled.
     Node = 0,
     /// The client must send the rest of a request.
@@ -79,7 +79,7 @@ impl Balance {
         Self { is_internal: true, ..Self::default() }
     }
 
-    pub(super) fn awaits(&self, awaited: Awaited) -> bool {
+    pub(super) fn awaits(&self, awaited: FreedBy) -> bool {
         self.awaited.load(Relaxed) == awaited as u8
     }
 
@@ -112,7 +112,7 @@ impl Pool {
     /// Opens an account for replies that the connections of `user` have not collected yet. The name
     /// is empty if the replies belong to many users.
     pub fn internal_account(&self, user: Bytes) -> Account {
-        let awaited = AtomicU8::new(Awaited::Reading as u8);
+        let awaited = AtomicU8::new(FreedBy::Reading as u8);
         self.open(Balance { awaited, ..Balance::internal() }, user)
     }
 
@@ -214,7 +214,7 @@ impl Account {
 
     /// Records what must happen before the account's memory is freed.
     #[inline]
-    pub fn set_awaited(&self, awaited: Awaited) {
+    pub fn set_awaited(&self, awaited: FreedBy) {
         self.balance.awaited.store(awaited as u8, Relaxed);
     }
 

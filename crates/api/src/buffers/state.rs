@@ -7,7 +7,7 @@ use std::task::Waker;
 
 use bytes::Bytes;
 
-use super::account::{Awaited, Balance};
+use super::account::{Balance, FreedBy};
 use super::grant_order::GrantOrder;
 use crate::limits::UNREAD_BYTES_FREE;
 
@@ -50,7 +50,7 @@ impl Entry {
 
     /// Returns after how many reviews without progress the client is stalled.
     fn stall_reviews(&self) -> u32 {
-        if self.balance.awaits(Awaited::Reading) { READING_STALL_REVIEWS } else { STALL_REVIEWS }
+        if self.balance.awaits(FreedBy::Reading) { READING_STALL_REVIEWS } else { STALL_REVIEWS }
     }
 
     fn has_stalled_for(&self, reviews: u32) -> bool {
@@ -302,7 +302,7 @@ impl State {
             let transferred = entry.balance.transferred.load(Relaxed);
             let bytes_min = PROGRESS_BYTES_MIN * (entry.stall_reviews() / STALL_REVIEWS) as usize;
             let has_progress = transferred.wrapping_sub(entry.transferred) >= bytes_min;
-            if has_progress || entry.balance.awaits(Awaited::Node) || !self.is_supervised {
+            if has_progress || entry.balance.awaits(FreedBy::Node) || !self.is_supervised {
                 entry.transferred = transferred;
                 entry.reviews_without_progress = 0;
             } else {

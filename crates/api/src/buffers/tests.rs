@@ -75,8 +75,8 @@ fn a_stalled_client_is_evicted_after_a_second_but_only_if_its_memory_is_needed()
     let mut hung = charge(&pool, "noisy", 0);
     let pausing = charge(&pool, "shop", MIB);
     assert!(grows(&mut hung, 90 * MIB));
-    hung.account().set_awaited(Awaited::Sending);
-    pausing.account().set_awaited(Awaited::Sending);
+    hung.account().set_awaited(FreedBy::Sending);
+    pausing.account().set_awaited(FreedBy::Sending);
     review_for(&pool, 5000);
     assert_eq!(pool.evictions(), 0);
 
@@ -95,8 +95,8 @@ fn a_stalled_client_is_evicted_after_a_second_but_only_if_its_memory_is_needed()
 fn a_reader_may_pause_for_ten_seconds_but_must_keep_an_average_rate() {
     let pool = pool();
     let [bursty, trickling] = [(); 2].map(|()| charge(&pool, "shop", 60 * MIB));
-    bursty.account().set_awaited(Awaited::Reading);
-    trickling.account().set_awaited(Awaited::Reading);
+    bursty.account().set_awaited(FreedBy::Reading);
+    trickling.account().set_awaited(FreedBy::Reading);
     for round in 0..3 {
         review_for(&pool, 9000);
         assert_eq!(trickling.account().is_evicted(), round > 0);
@@ -113,7 +113,7 @@ fn a_client_that_waits_for_memory_is_evicted_only_for_a_read_and_only_after_ten_
     assert!(grows(&mut holder, 70 * MIB) && holder.is_overdrawn());
     let mut writers = Vec::from_iter((0..4).map(|_| charge(&pool, "noisy", 30 * MIB)));
     for charge in &mut writers {
-        charge.account().set_awaited(Awaited::Sending);
+        charge.account().set_awaited(FreedBy::Sending);
         assert!(!grows(charge, 70 * MIB));
     }
     review_for(&pool, 9000);
@@ -157,8 +157,8 @@ impl Client {
             return true;
         }
         if self.charge.bytes() == self.size {
-            let awaited = if self.is_read { Awaited::Reading } else { Awaited::Sending };
-            account.set_awaited(if self.hangs { awaited } else { Awaited::Node });
+            let awaited = if self.is_read { FreedBy::Reading } else { FreedBy::Sending };
+            account.set_awaited(if self.hangs { awaited } else { FreedBy::Node });
             return !self.hangs;
         }
         if !self.is_read {

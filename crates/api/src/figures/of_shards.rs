@@ -8,10 +8,10 @@ use crate::quota::{QuotaState, QuotaUsage};
 use crate::shards::{ShardId, ShardStatus};
 use crate::status::{Role, Status};
 
-type Read = fn(&Status) -> u64;
+type Getter = fn(&Status) -> u64;
 
 /// The gauges that describe one Raft group and are meaningless as a sum.
-const OF_GROUP: [(&str, Read); 10] = [
+const OF_GROUP: [(&str, Getter); 10] = [
     ("term", |it| it.term),
     ("commit_index", |it| it.commit),
     ("applied_index", |it| it.applied),
@@ -25,7 +25,7 @@ const OF_GROUP: [(&str, Read); 10] = [
 ];
 
 /// Gauges for each shard's part of a sum. They have their own names, so that no query counts twice.
-const PARTS: [(&str, &str, Read); 2] = [
+const PARTS: [(&str, &str, Getter); 2] = [
     ("shard_keys", "Number of keys in each shard.", Status::keys),
     (
         "shard_data_bytes",

@@ -2,7 +2,7 @@
 //! spread namespace. A cache can lose any key at any time, so its clients cannot rely on atomicity.
 
 use super::Scope;
-use super::compound::{Calls, Queued, queued};
+use super::compound::{Calls, TransactionRef, queued};
 use crate::namespace::Namespaces;
 use crate::prefix::PrefixSet;
 use crate::{Args, Call, CommandId as Id, Spec, Transaction};
@@ -38,7 +38,7 @@ impl Namespaces {
     pub(super) fn divides_queued<'a>(
         &self,
         caches: &PrefixSet,
-        queued: &Queued<'_, impl Calls<'a>>,
+        queued: &TransactionRef<'_, impl Calls<'a>>,
     ) -> bool {
         queued.watches.is_empty()
             && !queued.has_idempotency_key

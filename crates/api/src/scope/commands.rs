@@ -1,7 +1,7 @@
 //! Determines the scope of a single command from its keys, databases and patterns.
 
 use super::derived_keys::sort_patterns;
-use super::{FullScope, Need, Scope};
+use super::{DataAccess, FullScope, Scope};
 use crate::command::{Family, Routing};
 use crate::glob::literal_prefix;
 use crate::limits::DATABASES;
@@ -65,7 +65,7 @@ impl Namespaces {
     /// cover.
     pub fn scope_of_index(&self, db: u8, prefixes: &[impl AsRef<[u8]>]) -> Option<FullScope> {
         match common(prefixes.iter().map(|prefix| self.scope_under(db, prefix.as_ref()))) {
-            Need::One(scope) => scope,
+            DataAccess::One(scope) => scope,
             _ => None,
         }
     }
@@ -80,29 +80,39 @@ impl Namespaces {
     /// # Errors
     /// Returns the error reply if a cluster with these namespaces does not support the call.
     #[inline]
-    pub fn need(&self, db: u8, spec: &Spec, args: Args<'_>) -> Result<Need<FullScope>, Reply> {
+    pub fn need(
+        &self,
+        db: u8,
+        spec: &Spec,
+        args: Args<'_>,
+    ) -> Result<DataAccess<FullScope>, Reply> {
         if is_scoped_by_first_key(spec)
             && let Some(key) = args.get(1)
         {
-            return Ok(Need::One(self.scope_of_key(db, key)));
+            return Ok(DataAccess::One(self.scope_of_key(db, key)));
         }
         self.need_by_routing(db, spec, args)
     }
 
     #[inline]
-    pub(super) fn need_of_keys(&self, db: u8, spec: &Spec, args: Args<'_>) -> Need<FullScope> {
+    pub(super) fn need_of_keys(
+        &self,
+        db: u8,
+        spec: &Spec,
+        args: Args<'_>,
+    ) -> DataAccess<FullScope> {
         if !self.is_slots_only() {
             return self.need_of_prefixed_keys(db, spec, args);
         }
         if db != 0 {
-            return Need::One(Scope::Databases.into());
+            return DataAccess::One(Scope::Databases.into());
         }
         let slots = spec.key_positions(args).map(|at| slot(args.at(at)));
         common(slots).map(|slot| Scope::slot(slot).into())
     }
 
     #[inline(never)]
-    fn need_of_prefixed_keys(&self, db: u8, spec: &Spec, args: Args<'_>) -> Need<FullScope> {
+    fn need_of_prefixed_keys(&self, db: u8, spec: &Spec, args: Args<'_>) -> DataAccess<FullScope> {
         common(routing_keys(spec, args).map(|key| self.scope_of_key(db, key)))
     }
 
@@ -112,7 +122,7 @@ impl Namespaces {
         db: u8,
         spec: &Spec,
         args: Args<'_>,
-    ) -> Result<Need<FullScope>, Reply> {
+    ) -> Result<DataAccess<FullScope>, Reply> {
         Ok(match spec.routing {
             Routing::Keys | Routing::CacheWrite | Routing::Divided(_) => {
                 self.need_of_keys(db, spec, args)
@@ -124,24 +134,24 @@ impl Namespaces {
             }
             Routing::NewIndex => {
                 let scope = self.scope_of_index(db, &declared_prefixes(args));
-                Need::One(scope.ok_or_else(|| Reply::err(SPREAD_INDEX))?)
+                DataAccess::One(scope.ok_or_else(|| Reply::err(SPREAD_INDEX))?)
             }
-            Routing::TwoDatabases => Need::One(self.scope_of_swap(args)?),
-            Routing::Database(_) => {
-                self.scope_under(db, matched_start(spec, args)).map_or(Need::AllShards, Need::One)
-            }
-            Routing::Index | Routing::AllShards(_) | Routing::AllGroups(_) => Need::AllShards,
+            Routing::TwoDatabases => DataAccess::One(self.scope_of_swap(args)?),
+            Routing::Database(_) => self
+                .scope_under(db, matched_start(spec, args))
+                .map_or(DataAccess::AllShards, DataAccess::One),
+            Routing::Index | Routing::AllShards(_) | Routing::AllGroups(_) => DataAccess::AllShards,
             Routing::Slot(_) => {
                 let slot = number(args.at(1)).filter(|slot| *slot < SLOTS);
                 match (self.scope_under(db, b""), self.only_under(db, b""), slot) {
-                    (Some(scope), _, _) => Need::One(scope),
+                    (Some(scope), _, _) => DataAccess::One(scope),
                     // Any group can tell the client that the slot is invalid.
-                    (_, _, None) => Need::Nothing,
-                    (_, Some(only), Some(slot)) => Need::One(Scope::slot(slot).within(only)),
-                    (_, None, Some(_)) => Need::AllShards,
+                    (_, _, None) => DataAccess::Nothing,
+                    (_, Some(only), Some(slot)) => DataAccess::One(Scope::slot(slot).within(only)),
+                    (_, None, Some(_)) => DataAccess::AllShards,
                 }
             }
-            Routing::Root | Routing::Shared => Need::One(FullScope::ROOT),
+            Routing::Root | Routing::Shared => DataAccess::One(FullScope::ROOT),
             Routing::OwnGroup => {
                 return Err(unsupported(spec, "only a member sends it, to its own group"));
             }
@@ -155,11 +165,11 @@ impl Namespaces {
         db: u8,
         spec: &Spec,
         args: Args<'_>,
-    ) -> Result<Need<FullScope>, Reply> {
+    ) -> Result<DataAccess<FullScope>, Reply> {
         let keys = transfer_keys(db, spec, args);
         match keys.map(|(db, key)| self.scope_of_key(db, key)) {
-            [from, to] if from == to => Ok(Need::One(from)),
-            [from, to] if from.with(to).is_some() => Ok(Need::SeveralSlots),
+            [from, to] if from == to => Ok(DataAccess::One(from)),
+            [from, to] if from.with(to).is_some() => Ok(DataAccess::SeveralSlots),
             scopes => Err(self.conflict(scopes, &keys)),
         }
     }
@@ -191,11 +201,11 @@ pub fn is_scoped_by_first_key(spec: &Spec) -> bool {
 }
 
 #[inline]
-fn common<T: PartialEq>(mut scopes: impl Iterator<Item = T>) -> Need<T> {
+fn common<T: PartialEq>(mut scopes: impl Iterator<Item = T>) -> DataAccess<T> {
     match scopes.next() {
-        None => Need::Nothing,
-        Some(first) if scopes.all(|other| other == first) => Need::One(first),
-        Some(_) => Need::SeveralSlots,
+        None => DataAccess::Nothing,
+        Some(first) if scopes.all(|other| other == first) => DataAccess::One(first),
+        Some(_) => DataAccess::SeveralSlots,
     }
 }
 

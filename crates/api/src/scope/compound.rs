@@ -1,7 +1,7 @@
 //! Determines the scope of a transaction, and checks the calls of a script against its scope.
 
 use super::errors::cross_slot;
-use super::{FullScope, Need, Scope, is_of_import, named_keys, searched_prefixes};
+use super::{DataAccess, FullScope, Scope, is_of_import, named_keys, searched_prefixes};
 use crate::command::{Family, Routing};
 use crate::namespace::Namespaces;
 use crate::{Args, CommandId as Id, Reply, Spec, Transaction, Watch};
@@ -23,21 +23,21 @@ pub(super) trait Calls<'a>: Iterator<Item = (u8, &'static Spec, Args<'a>)> + Clo
 impl<'a, T: Iterator<Item = (u8, &'static Spec, Args<'a>)> + Clone> Calls<'a> for T {}
 
 /// A borrowed transaction, from a client or from a log entry.
-pub(super) struct Queued<'w, C> {
+pub(super) struct TransactionRef<'w, C> {
     pub(super) calls: C,
     pub(super) watches: &'w [Watch],
     pub(super) has_idempotency_key: bool,
 }
 
-pub(super) fn queued(transaction: &Transaction) -> Queued<'_, impl Calls<'_>> {
-    Queued {
+pub(super) fn queued(transaction: &Transaction) -> TransactionRef<'_, impl Calls<'_>> {
+    TransactionRef {
         calls: transaction.calls.iter().map(|call| (call.db, call.spec, call.args.as_args())),
         watches: &transaction.watches,
         has_idempotency_key: transaction.idempotency.is_some(),
     }
 }
 
-impl<'a, C: Calls<'a>> Queued<'_, C> {
+impl<'a, C: Calls<'a>> TransactionRef<'_, C> {
     pub(super) fn is_of_import(&self) -> bool {
         self.calls.clone().any(|(_, spec, _)| is_of_import(spec.id))
     }
@@ -78,7 +78,7 @@ impl Namespaces {
 
     pub(super) fn watched_range<'a>(
         &self,
-        queued: &Queued<'_, impl Calls<'a>>,
+        queued: &TransactionRef<'_, impl Calls<'a>>,
     ) -> Option<FullScope> {
         let has_script = queued.calls.clone().any(|(_, spec, _)| spec.family == Family::Scripting);
         if queued.has_idempotency_key || has_script {
@@ -111,7 +111,7 @@ impl Namespaces {
 
     pub(super) fn scope_without_searches<'a>(
         &self,
-        queued: &Queued<'_, impl Calls<'a>>,
+        queued: &TransactionRef<'_, impl Calls<'a>>,
     ) -> Result<Option<FullScope>, Reply> {
         let others = queued.calls.clone().filter(|(_, spec, _)| spec.routing != Routing::Index);
         if others.clone().all(|(db, spec, args)| self.scope_of_part(db, spec, args) == Ok(None)) {
@@ -124,7 +124,7 @@ impl Namespaces {
     /// its patterns.
     pub(super) fn scope_of_all_with_derived_keys<'a>(
         &self,
-        queued: &Queued<'_, impl Calls<'a>>,
+        queued: &TransactionRef<'_, impl Calls<'a>>,
     ) -> Option<FullScope> {
         let mut routings = queued.calls.clone().map(|(_, spec, _)| spec.routing);
         if !routings.any(|routing| routing == Routing::KeysAndPatterns) {
@@ -167,18 +167,18 @@ impl Namespaces {
     /// every few keys. Import commands and flushes apply only to the group that has these keys.
     pub(super) fn scope_of_import<'a>(
         &self,
-        queued: &Queued<'_, impl Calls<'a>>,
+        queued: &TransactionRef<'_, impl Calls<'a>>,
     ) -> Result<FullScope, Reply> {
         let watches = queued.watches.iter().filter(|it| it.seen != Watch::OF_IMPORT);
         let mut scopes = Vec::from_iter(watches.map(|it| self.scope_of_key(it.db, &it.key)));
         for (db, spec, args) in queued.calls.clone().filter(|(_, spec, _)| !is_of_import(spec.id)) {
             match self.need(db, spec, args)? {
-                Need::One(scope) => scopes.push(scope),
-                Need::SeveralSlots => {
+                DataAccess::One(scope) => scopes.push(scope),
+                DataAccess::SeveralSlots => {
                     let keys = named_keys(db, spec, args).into_iter();
                     scopes.extend(keys.map(|(db, key)| self.scope_of_key(db, key)));
                 }
-                Need::Nothing | Need::AllShards => {}
+                DataAccess::Nothing | DataAccess::AllShards => {}
             }
         }
         let first = scopes.pop().unwrap_or(FullScope::ROOT);
@@ -260,17 +260,17 @@ impl Namespaces {
         args: Args<'_>,
     ) -> Result<Option<FullScope>, Reply> {
         match self.need(db, spec, args)? {
-            Need::Nothing => Ok(None),
-            Need::One(scope) => Ok(Some(scope)),
-            Need::SeveralSlots => Err(self.several_scopes(db, spec, args)),
+            DataAccess::Nothing => Ok(None),
+            DataAccess::One(scope) => Ok(Some(scope)),
+            DataAccess::SeveralSlots => Err(self.several_scopes(db, spec, args)),
             // The router caches the script's body, and sends the body to other shards on demand.
-            Need::AllShards if spec.id == Id::ScriptLoad => Ok(None),
-            Need::AllShards if spec.family == Family::Search => Err(cross_slot(&format!(
+            DataAccess::AllShards if spec.id == Id::ScriptLoad => Ok(None),
+            DataAccess::AllShards if spec.family == Family::Search => Err(cross_slot(&format!(
                 "With shards, a transaction can search or read an index, but only without writes, \
                  scripts, watched keys and FT._LIST: send {} outside the transaction",
                 spec.name
             ))),
-            Need::AllShards => Err(cross_slot(&format!(
+            DataAccess::AllShards => Err(cross_slot(&format!(
                 "{} works on all shards, so it can't be part of a transaction or a script",
                 spec.name.replace('.', " ")
             ))),

@@ -3,8 +3,8 @@
 
 use std::borrow::Borrow;
 
-use super::compound::{Calls, Queued, queued};
-use super::{FullScope, Need};
+use super::compound::{Calls, TransactionRef, queued};
+use super::{DataAccess, FullScope};
 use crate::command::{Merge, Routing};
 use crate::namespace::Namespaces;
 use crate::prefix::PrefixSet;
@@ -89,10 +89,10 @@ pub fn decide<C: Borrow<PrefixSet>>(
 ) -> Decision {
     match request {
         ClientRequest::Command(call) => match namespaces.need(call.db, call.spec, call.args) {
-            Ok(Need::One(scope)) => Decision::One(scope),
-            Ok(Need::Nothing) => Decision::One(namespaces.scope_without_keys(call.db)),
-            Ok(Need::SeveralSlots) => decide_division(namespaces, caches, &call),
-            Ok(Need::AllShards) => decide_broadcast(call.spec.routing),
+            Ok(DataAccess::One(scope)) => Decision::One(scope),
+            Ok(DataAccess::Nothing) => Decision::One(namespaces.scope_without_keys(call.db)),
+            Ok(DataAccess::SeveralSlots) => decide_division(namespaces, caches, &call),
+            Ok(DataAccess::AllShards) => decide_broadcast(call.spec.routing),
             Err(refusal) => decide_refusal(namespaces, &call, refusal),
         },
         ClientRequest::Transaction(transaction) => {
@@ -126,7 +126,7 @@ fn decide_refusal(namespaces: &Namespaces, call: &Call<'_>, refusal: Reply) -> D
     }
 }
 
-/// Decides on a command that needs [all shards](Need::AllShards).
+/// Decides on a command that needs [all shards](DataAccess::AllShards).
 #[inline(never)]
 fn decide_broadcast(routing: Routing) -> Decision {
     match routing {
@@ -144,7 +144,7 @@ fn decide_broadcast(routing: Routing) -> Decision {
 pub(super) fn decide_transaction<'a, C: Borrow<PrefixSet>>(
     namespaces: &Namespaces,
     caches: impl FnOnce() -> C,
-    queued: &Queued<'_, impl Calls<'a>>,
+    queued: &TransactionRef<'_, impl Calls<'a>>,
 ) -> Decision {
     if queued.is_of_import() {
         return namespaces.scope_of_import(queued).map_or_else(Decision::Refused, Decision::Import);

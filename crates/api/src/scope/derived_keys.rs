@@ -4,7 +4,7 @@
 //! sorted key, as in Redis Cluster. Elsewhere, a pattern such as `*->field` can match keys of any
 //! namespace, so the shard checks each key that the command actually reads.
 
-use super::{FullScope, Need, Scope};
+use super::{DataAccess, FullScope, Scope};
 use crate::command::Routing;
 use crate::namespace::Namespaces;
 use crate::shards::KeySet;
@@ -56,7 +56,7 @@ impl Namespaces {
         if spec.routing != Routing::KeysAndPatterns {
             return None;
         }
-        let Need::One(own) = self.need_of_keys(db, spec, args) else { return None };
+        let DataAccess::One(own) = self.need_of_keys(db, spec, args) else { return None };
         let can_stay = |(_, start)| self.under(db, start).contains(&own.namespace);
         let is_spread = matches!(own.scope, Scope::Slots { .. });
         (!is_spread && sort_patterns(args).into_iter().all(can_stay)).then_some(own)

@@ -35,7 +35,8 @@ pub(super) fn two_databases() -> Reply {
 }
 
 impl Namespaces {
-    /// Returns the error for a command whose keys have [several scopes](super::Need::SeveralSlots).
+    /// Returns the error for a command whose keys have [several
+    /// scopes](super::DataAccess::SeveralSlots).
     #[cold]
     pub fn several_scopes(&self, db: u8, spec: &Spec, args: Args<'_>) -> Reply {
         let keys = named_keys(db, spec, args);

@@ -56,7 +56,7 @@ fn a_command_goes_to_the_shard_that_has_all_keys_which_it_can_access() {
     ] {
         let call = call(db, line);
         let found = match map.namespaces().need(db, call.spec, call.args.as_args()) {
-            Ok(Need::One(scope)) => map.shard_of_scope(scope).to_string(),
+            Ok(DataAccess::One(scope)) => map.shard_of_scope(scope).to_string(),
             Ok(other) => format!("{other:?}"),
             Err(error) => text(error),
         };

@@ -1,6 +1,6 @@
 //! Detects requests to an unsharded cluster that would be refused after sharding.
 
-use super::compound::Queued;
+use super::compound::TransactionRef;
 use super::decision::decide_transaction;
 use super::{ClientRequest, decide};
 use crate::command::{self, Keys, Routing};
@@ -15,7 +15,7 @@ const NAME_CHARS_MAX: usize = 64;
 
 /// Statistics about requests that a sharded cluster would have refused.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct CrossSlot {
+pub struct CrossSlotReport {
     /// The number of cross-slot requests. Above a few hundred requests of one kind, the count is an
     /// estimate.
     pub count: u64,
@@ -26,7 +26,7 @@ pub struct CrossSlot {
     pub names: Vec<String>,
 }
 
-impl CrossSlot {
+impl CrossSlotReport {
     /// The command under whose name cross-slot transactions are reported.
     pub const TRANSACTION: Id = Id::Multi;
 
@@ -82,7 +82,7 @@ pub fn refuses_together<'a>(
     watches: &[Watch],
 ) -> bool {
     let calls = calls.filter(|(_, spec, _)| is_of_clients(spec));
-    let queued = Queued { calls, watches, has_idempotency_key: false };
+    let queued = TransactionRef { calls, watches, has_idempotency_key: false };
     decide_transaction(&SLOTS_ONLY, || PrefixSet::EMPTY, &queued).may_be_refused()
         && !queued.is_of_import()
 }
@@ -107,7 +107,7 @@ mod tests {
 
     #[test]
     fn request_names_are_limited_in_number_and_length_and_are_printable() {
-        let mut found = CrossSlot::default();
+        let mut found = CrossSlotReport::default();
         (0..20).for_each(|n| found.note(&format!("{}\r\n{}", n / 2, "x".repeat(99)), 2, 20 - n));
         assert_eq!((found.count, found.last_ms, found.names.len()), (40, 20, NAMES_MAX));
         assert_eq!(found.names[7], format!("7{}", "x".repeat(63)));

@@ -87,26 +87,26 @@ pub(super) fn text(reply: Reply) -> String {
     error.spelled().into_owned()
 }
 
-fn need(db: u8, line: &str) -> Result<Need, String> {
+fn need(db: u8, line: &str) -> Result<DataAccess, String> {
     let call = call(db, line);
-    Need::of(db, call.spec, call.args.as_args()).map_err(text)
+    DataAccess::of(db, call.spec, call.args.as_args()).map_err(text)
 }
 
 #[test]
 fn a_command_needs_the_slot_of_its_keys_in_database_0_only() {
-    let of_a = Ok(Need::One(Scope::slot(15_495)));
+    let of_a = Ok(DataAccess::One(Scope::slot(15_495)));
     assert_eq!(need(0, "GET a"), of_a);
     assert_eq!(need(0, "ZUNIONSTORE {a}1 2 {a}2 a"), of_a);
     assert_eq!(need(0, "XREAD COUNT 1 STREAMS a {a}1 0 0"), of_a);
     assert_eq!(need(0, "SLOT.COUNT 15495"), of_a);
-    assert_eq!(need(0, "GEORADIUS a 0 0 1 km STORE b"), Ok(Need::SeveralSlots));
-    assert_eq!(need(0, "EVAL script 0"), Ok(Need::Nothing));
-    assert_eq!(need(0, "DBSIZE"), Ok(Need::AllShards));
+    assert_eq!(need(0, "GEORADIUS a 0 0 1 km STORE b"), Ok(DataAccess::SeveralSlots));
+    assert_eq!(need(0, "EVAL script 0"), Ok(DataAccess::Nothing));
+    assert_eq!(need(0, "DBSIZE"), Ok(DataAccess::AllShards));
     for line in ["MSET a 1 b 2", "DBSIZE", "EVAL script 0", "SORT a BY * GET w*", "SWAPDB 1 2"] {
-        assert_eq!(need(1, line), Ok(Need::One(Scope::Databases)), "{line}");
+        assert_eq!(need(1, line), Ok(DataAccess::One(Scope::Databases)), "{line}");
     }
-    assert_eq!(need(1, "FLUSHALL"), Ok(Need::AllShards));
-    assert_eq!(need(1, "VKV.PUT a 1"), Ok(Need::One(Scope::Root)));
+    assert_eq!(need(1, "FLUSHALL"), Ok(DataAccess::AllShards));
+    assert_eq!(need(1, "VKV.PUT a 1"), Ok(DataAccess::One(Scope::Root)));
 }
 
 #[test]
@@ -123,14 +123,14 @@ fn no_command_moves_data_between_database_0_and_another() {
         assert_eq!(need(db, line), Err(text(two_databases())), "{line}");
     }
     for (db, line) in [(1, "MOVE a 2"), (0, "COPY a {a}1 DB 0"), (0, "MOVE a 99")] {
-        assert!(matches!(need(db, line), Ok(Need::One(_))), "{line}");
+        assert!(matches!(need(db, line), Ok(DataAccess::One(_))), "{line}");
     }
 }
 
 #[test]
 fn the_patterns_of_sort_must_have_the_tag_of_its_key_before_the_star() {
     for line in ["SORT a BY {a}w* GET # GET {a}*->f", "SORT a BY nosort", "SORT a STORE {a}*"] {
-        assert!(matches!(need(0, line), Ok(Need::One(_))), "{line}");
+        assert!(matches!(need(0, line), Ok(DataAccess::One(_))), "{line}");
     }
     for pattern in ["w*", "*{a}", "{b}*", "{a*}", "a*", "{}{a}*"] {
         let refusal = need(0, &format!("SORT_RO a LIMIT 0 1 GET {pattern}")).unwrap_err();

@@ -3,7 +3,7 @@
 
 use std::sync::PoisonError;
 
-use super::{Observed, Observer, Origin, Tap};
+use super::{ObservedAccess, Observer, Origin, Tap};
 use crate::OwnedCall;
 
 /// A blocked command with a copy of its [`Origin`].
@@ -42,7 +42,7 @@ impl Tap {
         let blocked = self.0.blocked.lock().unwrap_or_else(PoisonError::into_inner);
         for (id, BlockedCommand { addr, name, user, library, call }) in &*blocked {
             let origin = Origin { id: *id, addr, name, user, library, is_pipelined: false };
-            observer.observe(Observed::Command(origin, call.as_call()));
+            observer.observe(ObservedAccess::Command(origin, call.as_call()));
         }
     }
 }

@@ -27,7 +27,7 @@ const PAUSE: Duration = Duration::from_millis(250);
 /// Must: check that user's permissions for each call and each watcher.
 pub trait Client: Clone + 'static {
     /// The type of watcher that [`Client::watch`] returns.
-    type Watcher: Notices;
+    type Watcher: NoticeSource;
 
     /// Executes a command without retrying. A missing permission produces a NOPERM reply.
     fn call(&self, call: OwnedCall) -> impl Future<Output = Answer>;
@@ -42,18 +42,18 @@ pub trait Client: Clone + 'static {
 }
 
 /// A source of notifications from one watcher.
-pub trait Notices {
+pub trait NoticeSource {
     /// Polls for the watcher's next notification.
     fn poll_notice(&mut self, cx: &mut Context<'_>) -> Poll<Notice>;
 }
 
-impl Notices for Watcher {
+impl NoticeSource for Watcher {
     fn poll_notice(&mut self, cx: &mut Context<'_>) -> Poll<Notice> {
         self.poll_next(cx)
     }
 }
 
-impl Notices for Box<dyn WatchStream> {
+impl NoticeSource for Box<dyn WatchStream> {
     fn poll_notice(&mut self, cx: &mut Context<'_>) -> Poll<Notice> {
         self.poll_next(cx)
     }
@@ -97,12 +97,12 @@ impl fmt::Debug for RetryTimeout {
 }
 
 /// Executes the requests of a lock or an election, and retries them after temporary failures.
-pub(super) struct Requester<C> {
+pub(super) struct RetryingClient<C> {
     pub(super) client: C,
     pub(super) timeout: Option<RetryTimeout>,
 }
 
-impl<C: Client> Requester<C> {
+impl<C: Client> RetryingClient<C> {
     /// Executes a request whose failure is reported to the client.
     pub(super) async fn run<R: Request>(&self, request: &R) -> Result<R::Response, Failure> {
         self.run_with(request, RetryPolicy::for_client, ATTEMPTS).await

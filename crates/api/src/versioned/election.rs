@@ -9,10 +9,11 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::client::Requester;
+use super::client::RetryingClient;
 use super::watch::{Notice, WatchRequest};
 use super::{
-    Client, Event, EventKind, Failure, KeyValue, Notices, Op, Put, RangeRequest, Refusal, Txn, lock,
+    Client, Event, EventKind, Failure, KeyValue, NoticeSource, Op, Put, RangeRequest, Refusal, Txn,
+    lock,
 };
 use crate::Error;
 
@@ -34,7 +35,7 @@ pub struct Observed {
 
 /// Reports the leadership changes of an election.
 pub struct Observer<C: Client> {
-    requester: Requester<C>,
+    requester: RetryingClient<C>,
     name: Bytes,
     /// The leader that was last returned to the caller.
     last: Option<Observed>,
@@ -53,7 +54,7 @@ impl<C: Client> std::fmt::Debug for Observer<C> {
 impl<C: Client> Observer<C> {
     /// An observer of the election `name`.
     pub fn new(client: C, name: Bytes) -> Self {
-        let requester = Requester { client, timeout: None };
+        let requester = RetryingClient { client, timeout: None };
         Self { requester, name, last: None, watcher: None, events: VecDeque::new() }
     }
 

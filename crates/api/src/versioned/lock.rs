@@ -13,17 +13,18 @@ use std::time::Duration;
 use bytes::Bytes;
 use tokio::sync::oneshot;
 
-use super::client::{Requester, RetryTimeout, first};
+use super::client::{RetryTimeout, RetryingClient, first};
 use super::watch::{Notice, WatchRequest};
 use super::{
-    Client, Compare, CompareOp, CompareTarget, DeleteRange, Failure, KeyRange, KeyValue, Notices,
-    Op, OpResponse, Put, RangeRequest, Refusal, SortOrder, SortTarget, Txn, TxnResponse,
+    Client, Compare, CompareOp, CompareTarget, DeleteRange, Failure, KeyRange, KeyValue,
+    NoticeSource, Op, OpResponse, Put, RangeRequest, Refusal, SortOrder, SortTarget, Txn,
+    TxnResponse,
 };
 use crate::Error;
 
 /// A request for a lock.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Claim {
+pub struct LockClaim {
     /// The name of the lock.
     pub name: Bytes,
     /// The lease whose expiry or revocation cancels the claim. A second claim with the same lease
@@ -37,7 +38,7 @@ pub struct Claim {
 
 /// A lock that was acquired.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Held {
+pub struct HeldLock {
     /// The holder's key.
     pub key: Bytes,
     /// The fencing token: the key's create revision. Each later holder has a higher one.
@@ -50,7 +51,7 @@ pub struct Held {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Outcome {
     /// The lock was acquired.
-    Held(Held),
+    Held(HeldLock),
     /// The wait timed out while another contender was still ahead in the queue.
     TimedOut,
     /// The contender's key was deleted during the wait, either explicitly or because its lease
@@ -93,14 +94,18 @@ pub fn release(key: &Bytes, token: i64) -> Txn {
 
 /// Spawns a task that acquires a lock. The task deletes the contender's key if the [`Waiter`] is
 /// dropped before completing, or if the result is not [`Outcome::Held`].
-pub fn acquire<C: Client>(client: &C, claim: Claim) -> Waiter {
+pub fn acquire<C: Client>(client: &C, claim: LockClaim) -> Waiter {
     acquire_with(client, claim, None)
 }
 
 /// Acquires a lock like [`acquire`], and retries each failed request until `timeout`, if any.
-pub fn acquire_with<C: Client>(client: &C, claim: Claim, timeout: Option<RetryTimeout>) -> Waiter {
+pub fn acquire_with<C: Client>(
+    client: &C,
+    claim: LockClaim,
+    timeout: Option<RetryTimeout>,
+) -> Waiter {
     let (sender, receiver) = oneshot::channel();
-    let requester = Requester { client: client.clone(), timeout };
+    let requester = RetryingClient { client: client.clone(), timeout };
     client.spawn(Box::pin(contend(requester, claim, sender)));
     Waiter(receiver)
 }
@@ -129,8 +134,8 @@ impl Future for Waiter {
 }
 
 async fn contend<C: Client>(
-    requester: Requester<C>,
-    claim: Claim,
+    requester: RetryingClient<C>,
+    claim: LockClaim,
     mut asker: oneshot::Sender<Delivery>,
 ) {
     let (receipt, received) = oneshot::channel();
@@ -198,8 +203,8 @@ struct QueueEntry {
 impl QueueEntry {
     /// Writes the contender's key. Also returns whether that key is the oldest in the queue.
     async fn write(
-        requester: &Requester<impl Client>,
-        claim: &Claim,
+        requester: &RetryingClient<impl Client>,
+        claim: &LockClaim,
     ) -> Result<(Self, bool), Failure> {
         if claim.lease == 0 {
             return Err(Refusal::LeaseNotFound.into());
@@ -219,11 +224,11 @@ impl QueueEntry {
     }
 
     fn held_at(&self, revision: i64) -> Outcome {
-        Outcome::Held(Held { key: self.key.clone(), token: self.token, revision })
+        Outcome::Held(HeldLock { key: self.key.clone(), token: self.token, revision })
     }
 
     /// Waits until no older key is left. The same read checks that this claim's key still exists.
-    async fn wait(&self, requester: &Requester<impl Client>) -> Result<Outcome, Failure> {
+    async fn wait(&self, requester: &RetryingClient<impl Client>) -> Result<Outcome, Failure> {
         let before = RangeRequest {
             keys_only: true,
             sort_order: SortOrder::Descend,

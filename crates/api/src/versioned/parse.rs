@@ -15,15 +15,15 @@ use crate::limits::{KEY_BYTES_MAX, TXN_DEPTH_MAX};
 use crate::{Args, CommandId, ErrorCode, ReplyError};
 
 /// A parsed request, or why the arguments are refused.
-pub type Parsed<T> = Result<T, Refusal>;
+pub type ParseResult<T> = Result<T, Refusal>;
 
 /// An optional restriction of a lease command to the user's permitted keys. The command is refused
 /// if any other key is attached to the lease.
-pub type Within = Option<OwnKeys>;
+pub type KeyRestriction = Option<PermittedKeys>;
 
 /// The key ranges and patterns that a user is permitted to access.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct OwnKeys {
+pub struct PermittedKeys {
     /// The ranges, one for each RANGE option.
     pub ranges: Vec<KeyRange>,
     /// The patterns after WITHIN.
@@ -40,11 +40,11 @@ pub enum Lease {
     /// Creates a lease (GRANT).
     Grant(LeaseGrant),
     /// Deletes a lease and its keys (REVOKE).
-    Revoke(LeaseRevoke, Within),
+    Revoke(LeaseRevoke, KeyRestriction),
     /// Renews a lease (KEEPALIVE).
-    KeepAlive(LeaseKeepAlive, Within),
+    KeepAlive(LeaseKeepAlive, KeyRestriction),
     /// Returns a lease's remaining time (TTL).
-    TimeToLive(LeaseTimeToLive, Within),
+    TimeToLive(LeaseTimeToLive, KeyRestriction),
     /// Lists all leases (LIST).
     List,
 }
@@ -53,8 +53,8 @@ pub enum Lease {
 ///
 /// # Errors
 /// The arguments are malformed, or the request is invalid regardless of the stored data.
-pub fn range(args: Args<'_>) -> Parsed<RangeRequest> {
-    let request = Words::new(args).whole(Words::range)?;
+pub fn range(args: Args<'_>) -> ParseResult<RangeRequest> {
+    let request = ArgParser::new(args).whole(ArgParser::range)?;
     request.range.check().map(|()| request)
 }
 
@@ -62,8 +62,8 @@ pub fn range(args: Args<'_>) -> Parsed<RangeRequest> {
 ///
 /// # Errors
 /// The arguments are malformed, or the request is invalid regardless of the stored data.
-pub fn put(args: Args<'_>) -> Parsed<Put> {
-    let put = Words::new(args).whole(Words::put)?;
+pub fn put(args: Args<'_>) -> ParseResult<Put> {
+    let put = ArgParser::new(args).whole(ArgParser::put)?;
     put.check().map(|()| put)
 }
 
@@ -71,8 +71,8 @@ pub fn put(args: Args<'_>) -> Parsed<Put> {
 ///
 /// # Errors
 /// The arguments are malformed, or the request is invalid regardless of the stored data.
-pub fn delete(args: Args<'_>) -> Parsed<DeleteRange> {
-    let delete = Words::new(args).whole(Words::delete)?;
+pub fn delete(args: Args<'_>) -> ParseResult<DeleteRange> {
+    let delete = ArgParser::new(args).whole(ArgParser::delete)?;
     delete.range.check().map(|()| delete)
 }
 
@@ -80,7 +80,7 @@ pub fn delete(args: Args<'_>) -> Parsed<DeleteRange> {
 ///
 /// # Errors
 /// The arguments are malformed, or the request is invalid regardless of the stored data.
-pub fn txn(args: Args<'_>) -> Parsed<Txn> {
+pub fn txn(args: Args<'_>) -> ParseResult<Txn> {
     txn_within(args, TxnLimits::HIGHEST)
 }
 
@@ -88,15 +88,15 @@ pub fn txn(args: Args<'_>) -> Parsed<Txn> {
 ///
 /// # Errors
 /// The arguments are malformed, or the request is invalid regardless of the stored data.
-pub fn txn_within(args: Args<'_>, limits: TxnLimits) -> Parsed<Txn> {
-    let words = Words { limits, ..Words::new(args) };
+pub fn txn_within(args: Args<'_>, limits: TxnLimits) -> ParseResult<Txn> {
+    let words = ArgParser { limits, ..ArgParser::new(args) };
     let txn = words.whole(|words| words.txn(1))?;
     txn.check(limits).map(|()| txn)
 }
 
 /// What a node must know to admit and route a transaction.
 #[derive(Default)]
-pub(crate) struct Shape {
+pub(crate) struct TxnSummary {
     /// The lowest limit per branch that allows the transaction.
     pub(crate) length: usize,
     pub(crate) has_puts: bool,
@@ -105,15 +105,15 @@ pub(crate) struct Shape {
 
 /// Scans a VKV.TXN command without allocating, because a node does so several times on its event
 /// loop.
-pub(crate) fn shape(args: Args<'_>, limits: TxnLimits) -> Parsed<Shape> {
-    let words = Words { copies: Copies::Nothing, limits, ..Words::new(args) };
+pub(crate) fn shape(args: Args<'_>, limits: TxnLimits) -> ParseResult<TxnSummary> {
+    let words = ArgParser { copies: CopyMode::Nothing, limits, ..ArgParser::new(args) };
     words.whole(|words| words.shape(1))
 }
 
 /// Parses a command that names keys into a transaction, without values and without checks. That is
 /// enough to determine what the command reads and writes.
-pub(crate) fn outline(id: CommandId, args: Args<'_>) -> Parsed<Txn> {
-    let mut words = Words { copies: Copies::Keys, ..Words::new(args) };
+pub(crate) fn outline(id: CommandId, args: Args<'_>) -> ParseResult<Txn> {
+    let mut words = ArgParser { copies: CopyMode::Keys, ..ArgParser::new(args) };
     let op = match id {
         CommandId::VkvTxn | CommandId::VkvTxnRo | CommandId::VkvTxnDel => {
             return words.whole(|words| words.txn(1));
@@ -131,15 +131,15 @@ pub(crate) fn outline(id: CommandId, args: Args<'_>) -> Parsed<Txn> {
 ///
 /// # Errors
 /// The arguments are malformed, or the request is invalid regardless of the stored data.
-pub fn compact(args: Args<'_>) -> Parsed<Compact> {
-    Words::new(args).whole(|words| Ok(Compact { revision: words.number()? }))
+pub fn compact(args: Args<'_>) -> ParseResult<Compact> {
+    ArgParser::new(args).whole(|words| Ok(Compact { revision: words.number()? }))
 }
 
 /// Parses a VKV.LEASE command.
 ///
 /// # Errors
 /// The arguments are malformed, or the request is invalid regardless of the stored data.
-pub fn lease(args: Args<'_>) -> Parsed<Lease> {
+pub fn lease(args: Args<'_>) -> ParseResult<Lease> {
     lease_in_format(args, true)
 }
 
@@ -149,8 +149,8 @@ pub fn lease(args: Args<'_>) -> Parsed<Lease> {
 ///
 /// # Errors
 /// The arguments are malformed, or the request is invalid regardless of the stored data.
-pub fn lease_in_format(args: Args<'_>, has_ranges: bool) -> Parsed<Lease> {
-    Words::new(args).whole(|words| {
+pub fn lease_in_format(args: Args<'_>, has_ranges: bool) -> ParseResult<Lease> {
+    ArgParser::new(args).whole(|words| {
         Ok(if words.takes("GRANT") {
             let ttl = words.number()?;
             Lease::Grant(LeaseGrant {
@@ -177,8 +177,8 @@ pub fn lease_in_format(args: Args<'_>, has_ranges: bool) -> Parsed<Lease> {
 ///
 /// # Errors
 /// The arguments are malformed, or the request is invalid regardless of the stored data.
-pub fn changes(args: Args<'_>) -> Parsed<Changes> {
-    Words::new(args).whole(|words| {
+pub fn changes(args: Args<'_>) -> ParseResult<Changes> {
+    ArgParser::new(args).whole(|words| {
         let mut changes = Changes { range: words.keys()?, ..Changes::default() };
         loop {
             if words.takes("FROM") {
@@ -200,8 +200,8 @@ pub fn changes(args: Args<'_>) -> Parsed<Changes> {
 ///
 /// # Errors
 /// The arguments are malformed, or the request is invalid regardless of the stored data.
-pub fn import(args: Args<'_>) -> Parsed<Import> {
-    Words::new(args).whole(|words| {
+pub fn import(args: Args<'_>) -> ParseResult<Import> {
+    ArgParser::new(args).whole(|words| {
         if words.takes("ABORT") {
             return Ok(Import { revision: 0, step: ImportStep::Abort });
         }
@@ -218,27 +218,27 @@ pub fn import(args: Args<'_>) -> Parsed<Import> {
 
 /// Which arguments are copied into the parsed request. The other arguments are left empty.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Copies {
+enum CopyMode {
     All,
     Keys,
     Nothing,
 }
 
-struct Words<'a> {
+struct ArgParser<'a> {
     args: Args<'a>,
     at: usize,
     /// The number of conditions and operations parsed so far.
     ops: usize,
     limits: TxnLimits,
-    copies: Copies,
+    copies: CopyMode,
 }
 
-impl<'a> Words<'a> {
+impl<'a> ArgParser<'a> {
     fn new(args: Args<'a>) -> Self {
-        Self { args, at: 1, ops: 0, limits: TxnLimits::HIGHEST, copies: Copies::All }
+        Self { args, at: 1, ops: 0, limits: TxnLimits::HIGHEST, copies: CopyMode::All }
     }
 
-    fn whole<T>(mut self, parse: impl FnOnce(&mut Self) -> Parsed<T>) -> Parsed<T> {
+    fn whole<T>(mut self, parse: impl FnOnce(&mut Self) -> ParseResult<T>) -> ParseResult<T> {
         let parsed = parse(&mut self)?;
         if self.at == self.args.len() { Ok(parsed) } else { Err(self.expected("a known option")) }
     }
@@ -254,43 +254,47 @@ impl<'a> Words<'a> {
         is_next
     }
 
-    fn named<T: Clone>(&mut self, names: &[(&str, T)], what: &str) -> Parsed<T> {
+    fn named<T: Clone>(&mut self, names: &[(&str, T)], what: &str) -> ParseResult<T> {
         let found = names.iter().find(|(name, _)| self.takes(name));
         found.map(|(_, it)| it.clone()).ok_or_else(|| self.expected(what))
     }
 
-    fn next<T>(&mut self, what: &str, parse: impl FnOnce(&'a [u8]) -> Option<T>) -> Parsed<T> {
+    fn next<T>(&mut self, what: &str, parse: impl FnOnce(&'a [u8]) -> Option<T>) -> ParseResult<T> {
         let parsed = self.args.get(self.at).and_then(parse).ok_or_else(|| self.expected(what))?;
         self.at += 1;
         Ok(parsed)
     }
 
-    fn number(&mut self) -> Parsed<i64> {
+    fn number(&mut self) -> ParseResult<i64> {
         self.next("an integer", integer)
     }
 
-    fn unsigned(&mut self) -> Parsed<i64> {
+    fn unsigned(&mut self) -> ParseResult<i64> {
         self.next("an integer that is not negative", |word| integer(word).filter(|it| *it >= 0))
     }
 
-    fn value(&mut self) -> Parsed<Bytes> {
+    fn value(&mut self) -> ParseResult<Bytes> {
         let value = self.next("a value", Some)?;
-        Ok(if self.copies == Copies::All { Bytes::copy_from_slice(value) } else { Bytes::new() })
+        Ok(if self.copies == CopyMode::All { Bytes::copy_from_slice(value) } else { Bytes::new() })
     }
 
-    fn key(&mut self) -> Parsed<Bytes> {
+    fn key(&mut self) -> ParseResult<Bytes> {
         self.bytes_up_to(KEY_BYTES_MAX)
     }
 
-    fn bytes_up_to(&mut self, bytes_max: usize) -> Parsed<Bytes> {
+    fn bytes_up_to(&mut self, bytes_max: usize) -> ParseResult<Bytes> {
         let key = self.next("a key", Some)?;
         if key.len() > bytes_max {
             return Err(Refusal::KeyTooLarge);
         }
-        Ok(if self.copies == Copies::Nothing { Bytes::new() } else { Bytes::copy_from_slice(key) })
+        Ok(if self.copies == CopyMode::Nothing {
+            Bytes::new()
+        } else {
+            Bytes::copy_from_slice(key)
+        })
     }
 
-    fn keys(&mut self) -> Parsed<KeyRange> {
+    fn keys(&mut self) -> ParseResult<KeyRange> {
         // A client asks for the page after a key by appending a zero byte to it.
         let key = self.bytes_up_to(KEY_BYTES_MAX + 1)?;
         Ok(if self.takes("TO") {
@@ -302,7 +306,7 @@ impl<'a> Words<'a> {
         })
     }
 
-    fn range(&mut self) -> Parsed<RangeRequest> {
+    fn range(&mut self) -> ParseResult<RangeRequest> {
         let mut request = RangeRequest::new(self.keys()?);
         loop {
             let numbers = [
@@ -332,7 +336,7 @@ impl<'a> Words<'a> {
         }
     }
 
-    fn put(&mut self) -> Parsed<Put> {
+    fn put(&mut self) -> ParseResult<Put> {
         let mut put = Put::new(self.key()?, self.value()?);
         loop {
             if self.takes("LEASE") {
@@ -349,11 +353,11 @@ impl<'a> Words<'a> {
         }
     }
 
-    fn delete(&mut self) -> Parsed<DeleteRange> {
+    fn delete(&mut self) -> ParseResult<DeleteRange> {
         Ok(DeleteRange { range: self.keys()?, prev_kv: self.takes("PREVKV") })
     }
 
-    fn compare(&mut self) -> Parsed<Compare> {
+    fn compare(&mut self) -> ParseResult<Compare> {
         type Numeric = Option<fn(i64) -> CompareTarget>;
         let targets: [(&str, Numeric); 5] = [
             ("MOD", Some(CompareTarget::Mod)),
@@ -372,7 +376,7 @@ impl<'a> Words<'a> {
         Ok(Compare { range, target, op })
     }
 
-    fn op(&mut self, depth: usize) -> Parsed<Op> {
+    fn op(&mut self, depth: usize) -> ParseResult<Op> {
         if self.takes("PUT") {
             self.put().map(Op::Put)
         } else if self.takes("RANGE") {
@@ -387,7 +391,7 @@ impl<'a> Words<'a> {
         }
     }
 
-    fn txn(&mut self, depth: usize) -> Parsed<Txn> {
+    fn txn(&mut self, depth: usize) -> ParseResult<Txn> {
         let mut txn = Txn::default();
         while depth <= TXN_DEPTH_MAX && self.ops <= self.limits.total() {
             if self.takes("IF") {
@@ -405,8 +409,8 @@ impl<'a> Words<'a> {
     }
 
     /// Accepts the same arguments as [`Self::txn`].
-    fn shape(&mut self, depth: usize) -> Parsed<Shape> {
-        let mut shape = Shape::default();
+    fn shape(&mut self, depth: usize) -> ParseResult<TxnSummary> {
+        let mut shape = TxnSummary::default();
         let (mut conditions, mut success, mut failure) = (0_usize, 0, 0);
         while depth <= TXN_DEPTH_MAX && self.ops <= self.limits.total() {
             if self.takes("IF") {
@@ -428,7 +432,7 @@ impl<'a> Words<'a> {
     }
 
     /// Scans one operation. The length of `shape` becomes that of its longest nested transaction.
-    fn add_op_to(&mut self, shape: &mut Shape, depth: usize) -> Parsed<()> {
+    fn add_op_to(&mut self, shape: &mut TxnSummary, depth: usize) -> ParseResult<()> {
         if self.takes("TXN") {
             let nested = self.shape(depth + 1)?;
             shape.length = shape.length.max(nested.length);
@@ -442,7 +446,7 @@ impl<'a> Words<'a> {
         Ok(())
     }
 
-    fn within(&mut self, has_ranges: bool) -> Parsed<Within> {
+    fn within(&mut self, has_ranges: bool) -> ParseResult<KeyRestriction> {
         let mut ranges = Vec::new();
         while has_ranges && self.takes("RANGE") {
             let mut key = || self.next("a key", |word| Some(Bytes::copy_from_slice(word)));
@@ -453,10 +457,10 @@ impl<'a> Words<'a> {
             self.args.iter_from(from).map(Bytes::copy_from_slice).collect()
         });
         let is_confined = patterns.is_some() || !ranges.is_empty();
-        Ok(is_confined.then(|| OwnKeys { ranges, patterns: patterns.unwrap_or_default() }))
+        Ok(is_confined.then(|| PermittedKeys { ranges, patterns: patterns.unwrap_or_default() }))
     }
 
-    fn piece(&mut self) -> Parsed<ImportStep> {
+    fn piece(&mut self) -> ParseResult<ImportStep> {
         let (mut leases, mut kvs) = (Vec::new(), Vec::new());
         loop {
             if self.takes("LEASE") {

@@ -28,9 +28,9 @@ pub(super) const COMPARE_OPS: [(&str, CompareOp); 4] = [
 ];
 
 #[derive(Default)]
-struct Words(ArgsBuilder);
+struct ArgWriter(ArgsBuilder);
 
-impl Words {
+impl ArgWriter {
     fn word(&mut self, word: impl AsRef<[u8]>) -> &mut Self {
         self.0.push(word.as_ref());
         self
@@ -163,7 +163,7 @@ macro_rules! request {
             }
 
             fn args(&self) -> OwnedArgs {
-                let ($it, mut $words) = (self, Words::default());
+                let ($it, mut $words) = (self, ArgWriter::default());
                 $words.word($name);
                 $spell;
                 $words.0.finish()

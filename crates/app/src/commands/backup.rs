@@ -22,7 +22,7 @@ use std::sync::Arc;
 
 use quorate::NodeConfig;
 use quorate_api::size;
-use quorate_backup::archive::Point;
+use quorate_backup::archive::RecoveryPoint;
 use quorate_backup::s3::Location;
 use quorate_backup::{File, Name};
 use quorate_client::http::Server;
@@ -363,7 +363,7 @@ fn restore_newest(
 fn make_node(
     NewNode { env, config, shards }: NewNode<'_>,
     (name, (mut input, bytes)): (&str, (Box<dyn Read>, Option<u64>)),
-    end: Point,
+    end: RecoveryPoint,
 ) -> Result<Restored, Failure> {
     let mut progress = Progress::new();
     let mut tell = |done| progress.show("restored", Unit::Bytes, done, bytes);

@@ -5,7 +5,7 @@ mod servers;
 use std::io::{self, BufReader, Read, Write};
 
 use quorate_api::Kind;
-use quorate_api::backup::{Export, Target};
+use quorate_api::backup::{ExportOptions, Target};
 use quorate_client::Nodes;
 use quorate_client::halt::{Halt, Outcome};
 use quorate_client::progress::{Progress, Unit, say};
@@ -191,7 +191,7 @@ fn read(input: &mut TeeReader<'_>, target: Target) -> Result<Contents, quorate_r
                 contents.libraries += 1;
                 contents.servers.library(&code);
             }
-            Item::Aux { name, value } if name == Export::LEFT_OUT.as_bytes() => {
+            Item::Aux { name, value } if name == ExportOptions::LEFT_OUT.as_bytes() => {
                 contents.left_out = String::from_utf8_lossy(&value).parse().ok();
             }
             _ => {}

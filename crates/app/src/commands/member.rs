@@ -8,7 +8,7 @@ mod shards;
 use std::io::Write;
 use std::time::Duration;
 
-use quorate_api::{Caution, duration};
+use quorate_api::{QuorumCheck, duration};
 use quorate_client::http::{Done, Operation, Response, Server, operations};
 use quorate_client::progress::{Progress, Unit};
 use quorate_cluster::documents::members::{Member, Membership};
@@ -160,7 +160,8 @@ fn order(layers: &Layers, at: Option<String>) -> Result<Option<MemberRequest>, F
     let addr = |name: &str| {
         layers.require(name, settings::other_node, "specify the address of the new node")
     };
-    let caution = if layers.is_on("force")? { Caution::Force } else { Caution::KeepMajority };
+    let quorum_check =
+        if layers.is_on("force")? { QuorumCheck::Force } else { QuorumCheck::KeepMajority };
     let waits = !layers.is_on("no-wait").unwrap_or_default();
     let id = layers.get("id").map(|given| given.text);
     let member = layers.get("member").map_or("", |given| given.text);
@@ -193,13 +194,14 @@ fn order(layers: &Layers, at: Option<String>) -> Result<Option<MemberRequest>, F
             waits.then(|| WaitCondition::Votes(member.to_owned())),
         ),
         "demote" => MemberRequest::new(
-            operations::demote_member(member, caution),
+            operations::demote_member(member, quorum_check),
             format!("{member} is a learner"),
-            (caution != Caution::Force).then(|| WaitCondition::Yields(member.to_owned())),
+            (quorum_check != QuorumCheck::Force).then(|| WaitCondition::Yields(member.to_owned())),
         ),
         "remove" => {
             let done = format!("{member} is no longer a member, and stops automatically");
-            let order = MemberRequest::new(operations::remove_member(member, caution), done, None);
+            let order =
+                MemberRequest::new(operations::remove_member(member, quorum_check), done, None);
             MemberRequest { removes: Some(member.to_owned()), ..order }
         }
         "transfer" if member == "any" => {

@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use quorate::{Bytes, Env};
-use quorate_api::acl::{Roster, User, UserChanges, Users};
+use quorate_api::acl::{SharedUsers, User, UserChanges, Users};
 use quorate_api::limits::USERS_MAX;
 use quorate_api::{Api, CommandId, Handle, Reply};
 
@@ -138,7 +138,7 @@ pub(super) struct UserUpdate {
 impl UserUpdate {
     /// Stores the changes, which must be pending in `roster`. Retries for as long as the node runs,
     /// because the users can't work without a quorum anyway.
-    pub(super) async fn store(self, env: &Env, api: &dyn Api, node: &Handle, roster: &Roster) {
+    pub(super) async fn store(self, env: &Env, api: &dyn Api, node: &Handle, roster: &SharedUsers) {
         if self.changes.is_empty() && self.shared_password.is_none() {
             return;
         }
@@ -156,7 +156,12 @@ impl UserUpdate {
         }
     }
 
-    async fn try_store(&self, api: &dyn Api, node: &Handle, roster: &Roster) -> Result<(), String> {
+    async fn try_store(
+        &self,
+        api: &dyn Api,
+        node: &Handle,
+        roster: &SharedUsers,
+    ) -> Result<(), String> {
         api.catch_up().await.map_err(|error| error.to_string())?;
         let stored = roster.applied();
         let mut changes = Vec::from_iter(&self.changes);

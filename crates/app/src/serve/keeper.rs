@@ -12,7 +12,7 @@ use std::pin::pin;
 use std::task::Poll;
 use std::time::Duration;
 
-use quorate_api::audit::{Audit, Outcome, Record, Subject};
+use quorate_api::audit::{Audit, Category, Outcome, Record};
 use quorate_env::Mono;
 use quorate_http::settings::{Change, ChangeRequest, Settings as Answer, SettingsRequest};
 use quorate_node::cluster_settings::Updates;
@@ -361,7 +361,7 @@ impl Keeper {
             tracing::info!("SIGHUP: the settings in force stay as they are");
         } else {
             tracing::info!("SIGHUP: {}", changed.join(", "));
-            let record = || Record::new(Subject::Settings, "sighup").with(changed.join(", "));
+            let record = || Record::new(Category::Settings, "sighup").with(changed.join(", "));
             self.audit.note(Outcome::Ok, record);
         }
         let flags = SERVE.flags().map(|flag| (flag.name, flag.change));

@@ -10,7 +10,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use quorate::{Env, Server};
-use quorate_api::acl::{DEFAULT_USER, Roster, digest};
+use quorate_api::acl::{DEFAULT_USER, SharedUsers, digest};
 use quorate_api::{Api, CommandId, Handle};
 
 use super::internal;
@@ -49,7 +49,7 @@ pub(super) fn apply(env: &Env, server: &Server, dir: &Path, password: String) {
 async fn store(
     api: &dyn Api,
     node: &Handle,
-    roster: &Roster,
+    roster: &SharedUsers,
     password: &str,
 ) -> Result<(), String> {
     api.catch_up().await.map_err(|error| error.to_string())?;

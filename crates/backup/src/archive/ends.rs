@@ -16,7 +16,7 @@
 use std::io::{self, Read as _};
 
 use md5::{Digest as _, Md5};
-use quorate_api::backup::archive::Point;
+use quorate_api::backup::archive::RecoveryPoint;
 
 use super::ArchiveError;
 use crate::name::PARTIAL;
@@ -31,7 +31,7 @@ pub(super) fn name(cluster: &str) -> String {
     format!("archive-{cluster}.ends")
 }
 
-fn encode(name: &str, ends: &[Point]) -> Vec<u8> {
+fn encode(name: &str, ends: &[RecoveryPoint]) -> Vec<u8> {
     let mut out = MAGIC.to_vec();
     out.extend(ends.iter().flat_map(|end| [end.index, end.at_ms]).flat_map(u64::to_le_bytes));
     let sum = Md5::digest([name.as_bytes(), &out].concat());
@@ -39,11 +39,11 @@ fn encode(name: &str, ends: &[Point]) -> Vec<u8> {
     out
 }
 
-fn decode(name: &str, bytes: &[u8]) -> Option<Vec<Point>> {
+fn decode(name: &str, bytes: &[u8]) -> Option<Vec<RecoveryPoint>> {
     let (numbers, _) = bytes.strip_prefix(MAGIC)?.split_last_chunk::<16>()?;
     let pairs = numbers.as_chunks::<8>().0.as_chunks::<2>().0.iter();
     let numbers = pairs.map(|pair| pair.map(u64::from_le_bytes));
-    let ends = Vec::from_iter(numbers.map(|[index, at_ms]| Point { index, at_ms }));
+    let ends = Vec::from_iter(numbers.map(|[index, at_ms]| RecoveryPoint { index, at_ms }));
     (encode(name, &ends) == bytes).then_some(ends)
 }
 
@@ -51,17 +51,17 @@ fn decode(name: &str, bytes: &[u8]) -> Option<Vec<Point>> {
 pub(super) fn store(
     destination: &dyn Destination,
     (cluster, by): (&str, &str),
-    ends: &[Point],
+    ends: &[RecoveryPoint],
 ) -> io::Result<()> {
     // An unreadable file is overwritten.
     let (name, mut all) = (name(cluster), read(destination, cluster).unwrap_or_default());
-    all.resize(all.len().max(ends.len()), Point::default());
+    all.resize(all.len().max(ends.len()), RecoveryPoint::default());
     for (old, new) in all.iter_mut().zip(ends) {
         // Keep the higher index: a shard that is not archived has later entries, but no later time.
         *old = if new.at_ms > old.at_ms {
             *new
         } else {
-            Point { index: old.index.max(new.index), ..*old }
+            RecoveryPoint { index: old.index.max(new.index), ..*old }
         };
     }
     let write = |to: &str| {
@@ -87,7 +87,7 @@ pub(super) fn remove_if_covered(
     backup_index: u64,
 ) -> io::Result<()> {
     match read(destination, cluster).as_deref() {
-        Ok([Point { index, at_ms: 0 }]) if *index <= backup_index => {
+        Ok([RecoveryPoint { index, at_ms: 0 }]) if *index <= backup_index => {
             destination.remove(&name(cluster))
         }
         Ok(_) => Ok(()),
@@ -99,7 +99,7 @@ pub(super) fn remove_if_covered(
 pub(super) fn read(
     destination: &dyn Destination,
     cluster: &str,
-) -> Result<Vec<Point>, ArchiveError> {
+) -> Result<Vec<RecoveryPoint>, ArchiveError> {
     let name = name(cluster);
     let attempt = || {
         let file = destination.list(&name)?.into_iter().find(|file| file.name == name);
@@ -123,7 +123,7 @@ mod tests {
 
     #[test]
     fn the_ends_file_has_its_documented_format_and_detects_damage_or_a_rename() {
-        let ends = vec![Point { index: 1, at_ms: 2 }, Point { index: 3, at_ms: 4 }];
+        let ends = vec![RecoveryPoint { index: 1, at_ms: 2 }, RecoveryPoint { index: 3, at_ms: 4 }];
         let bytes = encode("a", &ends);
         let numbers = [1_u64, 2, 3, 4].map(u64::to_le_bytes).concat();
         assert_eq!((&bytes[..8], &bytes[8..40], bytes.len()), (MAGIC, &numbers[..], 56));

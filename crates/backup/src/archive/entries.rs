@@ -3,7 +3,7 @@
 
 use std::io;
 
-use quorate_api::backup::archive::{Gap, Point, Run};
+use quorate_api::backup::archive::{EntryRange, Gap, RecoveryPoint};
 use quorate_offline::archive::{EntryReader, LogEntry, logged};
 use quorate_offline::backup::BackupError;
 
@@ -16,7 +16,7 @@ use crate::{Destination, File, Name};
 #[derive(Debug)]
 pub enum ArchiveItem {
     /// An entry with a timestamp. Entries without a timestamp contain no writes, and are skipped.
-    Entry(Point, LogEntry),
+    Entry(RecoveryPoint, LogEntry),
     /// A range of entries that none of the files read so far contains.
     Missing(Gap),
 }
@@ -25,12 +25,12 @@ pub enum ArchiveItem {
 pub struct Entries<'a> {
     destination: &'a dyn Destination,
     group: &'a Group,
-    runs: Box<dyn Iterator<Item = io::Result<(Run, File)>> + 'a>,
+    runs: Box<dyn Iterator<Item = io::Result<(EntryRange, File)>> + 'a>,
     open: Option<(EntryReader<'static>, File)>,
     since_ms: u64,
     /// The index of the last entry in the files before the open file.
     before: u64,
-    end: Option<Point>,
+    end: Option<RecoveryPoint>,
 }
 
 impl std::fmt::Debug for Entries<'_> {
@@ -60,7 +60,7 @@ impl<'a> Entries<'a> {
     }
 
     /// Returns the last entry of the files opened so far.
-    pub fn end(&self) -> Option<Point> {
+    pub fn end(&self) -> Option<RecoveryPoint> {
         self.end
     }
 
@@ -93,7 +93,7 @@ impl<'a> Entries<'a> {
                         at_ms.filter(|it| *it >= self.since_ms && index > self.before)
                     {
                         self.open = Some((reader, file));
-                        return Ok(Some(ArchiveItem::Entry(Point { index, at_ms }, entry)));
+                        return Ok(Some(ArchiveItem::Entry(RecoveryPoint { index, at_ms }, entry)));
                     }
                 }
                 reader.finish().map_err(unusable)?;

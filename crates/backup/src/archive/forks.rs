@@ -6,7 +6,7 @@
 
 use std::rc::Rc;
 
-use quorate_api::backup::archive::Point;
+use quorate_api::backup::archive::RecoveryPoint;
 use quorate_api::shards::ShardId;
 use quorate_offline::archive::{Replay, logged};
 use quorate_offline::backup::BackupError;
@@ -27,7 +27,7 @@ const FILES_OF_FORK_MAX: usize = 16;
 pub(super) struct Start {
     /// The backup from which the state is built.
     pub(super) backup: File,
-    pub(super) state: Point,
+    pub(super) state: RecoveryPoint,
     shard: ShardId,
     /// The start of the parent group, if the backup does not contain this group.
     parent: Option<Rc<Self>>,
@@ -35,7 +35,7 @@ pub(super) struct Start {
 
 impl Start {
     /// Returns the start at the part of `shard` in `backup`, whose position is `state`.
-    pub(super) fn in_backup(backup: &File, shard: ShardId, state: Point) -> Self {
+    pub(super) fn in_backup(backup: &File, shard: ShardId, state: RecoveryPoint) -> Self {
         Self { backup: backup.clone(), state, shard, parent: None }
     }
 
@@ -83,7 +83,8 @@ impl Forks {
         let is_new = |number| self.0.iter().all(|(of, _)| *of != number);
         if let Some(plan) = replay.just_split().filter(|plan| is_new(plan.number)) {
             let (split, parent) = (point_of(&replay.header()), Some(Rc::new(start.clone())));
-            let (backup, state) = (start.backup.clone(), Point { index: split.index + 1, ..split });
+            let (backup, state) =
+                (start.backup.clone(), RecoveryPoint { index: split.index + 1, ..split });
             self.0.push((plan.number, Start { backup, state, shard: plan.child, parent }));
         }
     }

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
 
-use quorate_api::backup::archive::Point;
+use quorate_api::backup::archive::RecoveryPoint;
 use quorate_api::limits::SHARDS_MAX;
 use quorate_api::shards::ShardId;
 use quorate_offline::backup::{BackupError, ClusterId, Contents, cluster_of_shard};
@@ -26,11 +26,11 @@ pub struct Group {
     /// The backups in log order. Each `Name` holds this group's cluster ID and index.
     pub(super) backups: Vec<(Name, File)>,
     /// In a sharded cluster, the group's position in each readable backup, by file name.
-    pub(super) states: BTreeMap<String, Point>,
+    pub(super) states: BTreeMap<String, RecoveryPoint>,
     /// The entry that the group's archive must reach, or 0 if that is unknown.
     pub(super) watermark: u64,
     /// In a sharded cluster, an entry and a time up to which no write has followed that entry.
-    pub(super) end: Point,
+    pub(super) end: RecoveryPoint,
 }
 
 impl Group {
@@ -67,8 +67,8 @@ impl Group {
     pub(super) fn end_after(
         &self,
         destination: &dyn Destination,
-        known: Point,
-    ) -> io::Result<Point> {
+        known: RecoveryPoint,
+    ) -> io::Result<RecoveryPoint> {
         match self.backups.last() {
             Some((newest, _)) => end_of(destination, newest),
             None => Ok(reach(destination, &self.cluster, known.index)?.end.max(known)),
@@ -76,7 +76,7 @@ impl Group {
     }
 
     /// The latest time at which the group is known to have had the state `reached`.
-    pub(super) fn whole_until_ms(&self, reached: Point) -> u64 {
+    pub(super) fn whole_until_ms(&self, reached: RecoveryPoint) -> u64 {
         if reached.index >= self.end.index {
             reached.at_ms.max(self.end.at_ms)
         } else {
@@ -184,7 +184,7 @@ pub(super) fn groups_strict(
 fn groups_with_ends(
     destination: &dyn Destination,
     cluster: &str,
-    ends: &[Point],
+    ends: &[RecoveryPoint],
 ) -> Result<Vec<Group>, ArchiveError> {
     let backups = backups_of(destination, cluster)?;
     let with_ends = u16::try_from(ends.len().saturating_sub(1).min(SHARDS_MAX)).unwrap_or(0);

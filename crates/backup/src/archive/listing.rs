@@ -3,7 +3,7 @@
 
 use std::io;
 
-use quorate_api::backup::archive::{Gap, Point, Reach, Run};
+use quorate_api::backup::archive::{ArchiveExtent, EntryRange, Gap, RecoveryPoint};
 
 use super::name;
 use crate::{Destination, File, Name, all_backups_among};
@@ -44,7 +44,7 @@ pub fn runs_after<'a>(
     destination: &'a dyn Destination,
     cluster: &str,
     index: u64,
-) -> impl Iterator<Item = io::Result<(Run, File)>> + use<'a> {
+) -> impl Iterator<Item = io::Result<(EntryRange, File)>> + use<'a> {
     let named = |file: File| Some((name::parse(&file.name)?, file));
     files_after(destination, cluster, index).filter_map(move |file| file.map(named).transpose())
 }
@@ -64,12 +64,12 @@ pub(super) fn backups_of(
 pub(super) struct Chain {
     /// The index just before the chain's first entry.
     pub(super) after: u64,
-    pub(super) end: Point,
+    pub(super) end: RecoveryPoint,
 }
 
 /// Adds `run` to `chains`, merging any chains that it connects. `run` must not end before any
 /// chain.
-pub(super) fn extend(chains: &mut Vec<Chain>, run: &Run) {
+pub(super) fn extend(chains: &mut Vec<Chain>, run: &EntryRange) {
     let mut after = run.first - 1;
     while let Some(joined) = chains.pop_if(|last| last.end.index >= after) {
         after = after.min(joined.after);
@@ -91,9 +91,13 @@ pub(super) fn chains_after(
 }
 
 /// The end of the archive, and its last gap if that is after the entry `since`.
-pub(super) fn reach(destination: &dyn Destination, cluster: &str, since: u64) -> io::Result<Reach> {
+pub(super) fn reach(
+    destination: &dyn Destination,
+    cluster: &str,
+    since: u64,
+) -> io::Result<ArchiveExtent> {
     if runs_after(destination, cluster, 0).next().transpose()?.is_none() {
-        return Ok(Reach::default());
+        return Ok(ArchiveExtent::default());
     }
     let mut back = 1;
     let chains = loop {
@@ -103,20 +107,20 @@ pub(super) fn reach(destination: &dyn Destination, cluster: &str, since: u64) ->
         }
         back = back.saturating_mul(BACK_TIMES);
     };
-    let Some((last, earlier)) = chains.split_last() else { return Ok(Reach::default()) };
+    let Some((last, earlier)) = chains.split_last() else { return Ok(ArchiveExtent::default()) };
     let missing = match earlier.last().map_or(since, |before| before.end.index) {
         0 => Gap { first: 0, last: last.after },
         before if before < last.after => Gap { first: before + 1, last: last.after },
         _ => Gap::default(),
     };
-    Ok(Reach { end: last.end, missing })
+    Ok(ArchiveExtent { end: last.end, missing })
 }
 
 /// A sequence of archive files whose replay leads from one state to a later state.
 pub(super) struct ReplayPath {
-    pub(super) files: Vec<(Run, File)>,
+    pub(super) files: Vec<(EntryRange, File)>,
     /// The last entry that the files reach.
-    pub(super) end: Point,
+    pub(super) end: RecoveryPoint,
     /// If the files end at a gap, the first entry after the gap.
     pub(super) resumes_at: Option<u64>,
 }
@@ -125,7 +129,7 @@ pub(super) struct ReplayPath {
 pub(super) fn way_from(
     destination: &dyn Destination,
     cluster: &str,
-    from: Point,
+    from: RecoveryPoint,
     is_enough: impl Fn(&ReplayPath) -> bool,
 ) -> io::Result<ReplayPath> {
     let mut way = ReplayPath { files: Vec::new(), end: from, resumes_at: None };

@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use quorate_api::backup::archive::{Point, Run};
+use quorate_api::backup::archive::{EntryRange, RecoveryPoint};
 use quorate_api::shards::ShardId;
 use quorate_offline::archive::{EntryReader, LogEntry, Replay, digests_of_backup};
-use quorate_offline::backup::{BackupError, Contents, Header, Progress, Unpacker};
+use quorate_offline::backup::{BackupError, BlockReader, Contents, Header, Progress};
 
 use super::ArchiveError;
 use crate::encryption::stored_bytes_max;
@@ -21,19 +21,19 @@ const TABLE_BYTES_MAX: u64 = 256 * 1024;
 /// groups need the previous backup.
 const OPEN_MAX: usize = 2;
 
-pub(super) fn point_of(header: &Header) -> Point {
-    Point { index: header.index.0, at_ms: header.timestamp_ms }
+pub(super) fn point_of(header: &Header) -> RecoveryPoint {
+    RecoveryPoint { index: header.index.0, at_ms: header.timestamp_ms }
 }
 
 /// Opens the file of `run`.
 pub(super) fn open_entries(
     destination: &dyn Destination,
-    (run, file): (&Run, &File),
+    (run, file): (&EntryRange, &File),
 ) -> Result<EntryReader<'static>, ArchiveError> {
     let reader = destination.open(file).map_err(BackupError::from).and_then(EntryReader::new);
     let reader = reader.map_err(|it| ArchiveError::of_entries(destination, file, it.into()))?;
     let (header, first) = (reader.header(), reader.next_index().0);
-    let found = Run { cluster: header.cluster.to_string(), first, end: point_of(&header) };
+    let found = EntryRange { cluster: header.cluster.to_string(), first, end: point_of(&header) };
     if found != *run {
         let why = format!(
             "the file's content does not match its name: it has the entries {first} to {} of \
@@ -48,7 +48,7 @@ pub(super) fn open_entries(
 /// Passes the entries of a file to `take`, and returns the recorded digest of the state after them.
 pub(super) fn read_entries(
     destination: &dyn Destination,
-    (run, file): (&Run, &File),
+    (run, file): (&EntryRange, &File),
     take: &mut dyn FnMut(LogEntry) -> Result<(), ArchiveError>,
 ) -> Result<u64, ArchiveError> {
     let unusable = |error: BackupError| ArchiveError::of_entries(destination, file, error.into());
@@ -66,7 +66,7 @@ pub(super) type ReplayCallback<'a> =
 /// Applies the entries of a file that `replay` has not applied yet, and verifies the digest.
 pub(super) fn replay_file(
     destination: &dyn Destination,
-    (run, file): &(Run, File),
+    (run, file): &(EntryRange, File),
     replay: &mut Replay,
     look: ReplayCallback<'_>,
 ) -> Result<(), ArchiveError> {
@@ -92,14 +92,14 @@ pub(crate) fn contents_of(
 ) -> Result<Contents, BackupError> {
     let bytes = if file.name.contains(SHARDS) { TABLE_BYTES_MAX } else { HEADER_BYTES_MAX };
     let start = destination.open(&file.start(stored_bytes_max(bytes)))?;
-    Ok(Unpacker::new(start)?.contents().clone())
+    Ok(BlockReader::new(start)?.contents().clone())
 }
 
 /// Reads a backup's header, and returns the position of the group that `name` identifies.
 pub(super) fn point_of_backup(
     destination: &dyn Destination,
     (name, file): &(Name, File),
-) -> Result<Point, ArchiveError> {
+) -> Result<RecoveryPoint, ArchiveError> {
     let contents = contents_of(destination, file);
     let contents = contents.map_err(|error| ArchiveError::of(destination, file, error))?;
     let found = contents
@@ -123,7 +123,7 @@ pub(super) struct Backups<'a> {
     pub(super) destination: &'a dyn Destination,
     /// An empty directory for the disk engine, or `None` to keep the state in memory.
     engine_dir: Option<&'a Path>,
-    open: BTreeMap<String, Unpacker<'static>>,
+    open: BTreeMap<String, BlockReader<'static>>,
     digests: BTreeMap<String, Vec<u64>>,
 }
 
@@ -143,7 +143,7 @@ impl<'a> Backups<'a> {
         let mut load = || {
             let mut unpacker = match self.open.remove(&file.name).filter(|it| it.shard() < shard) {
                 Some(unpacker) => unpacker,
-                None => Unpacker::new(destination.open(file).map_err(BackupError::from)?)?,
+                None => BlockReader::new(destination.open(file).map_err(BackupError::from)?)?,
             };
             while unpacker.shard() < shard && unpacker.next_shard()? {}
             let replay = Replay::load(&mut unpacker, self.engine_dir, progress)?;

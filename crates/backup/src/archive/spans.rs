@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::io;
 
-use quorate_api::backup::archive::Point;
+use quorate_api::backup::archive::RecoveryPoint;
 use quorate_api::shards::ShardId;
 
 use super::forks::forks_after;
@@ -18,14 +18,14 @@ use crate::{Destination, File, Name, all_backups_among};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Span {
     /// The backup.
-    pub from: Point,
+    pub from: RecoveryPoint,
     /// The last entry.
-    pub to: Point,
+    pub to: RecoveryPoint,
 }
 
 /// Returns the position in a backup's name. The time only approximates that of its last entry.
-pub(super) fn named_point(name: &Name) -> Point {
-    Point { index: name.index, at_ms: name.at_ms }
+pub(super) fn named_point(name: &Name) -> RecoveryPoint {
+    RecoveryPoint { index: name.index, at_ms: name.at_ms }
 }
 
 /// Returns the spans of an unsharded `cluster`, oldest first. Lists all files of the archive.
@@ -91,7 +91,7 @@ pub(super) fn common_spans(
             Some((from_ms.max(state.at_ms), to_ms.min(end)))
         });
         let Some((from_ms, to_ms)) = common.filter(|(from, to)| from < to) else { continue };
-        let [from, to] = [from_ms, to_ms].map(|at_ms| Point { index: 0, at_ms });
+        let [from, to] = [from_ms, to_ms].map(|at_ms| RecoveryPoint { index: 0, at_ms });
         match spans.last_mut().filter(|last| last.to >= from) {
             Some(last) => last.to = last.to.max(to),
             None => spans.push(Span { from, to }),
@@ -143,7 +143,7 @@ pub(super) fn archived_after(
 }
 
 /// Returns the latest state in the backup location of the group whose newest backup is `newest`.
-pub(super) fn end_of(destination: &dyn Destination, newest: &Name) -> io::Result<Point> {
+pub(super) fn end_of(destination: &dyn Destination, newest: &Name) -> io::Result<RecoveryPoint> {
     Ok(reach(destination, &newest.cluster, newest.index)?.end.max(named_point(newest)))
 }
 
@@ -152,15 +152,16 @@ pub(super) fn end_of(destination: &dyn Destination, newest: &Name) -> io::Result
 ///
 /// # Errors
 /// The destination failed.
-pub fn end_of_all(destination: &dyn Destination) -> io::Result<Point> {
+pub fn end_of_all(destination: &dyn Destination) -> io::Result<RecoveryPoint> {
     let mut backups = all_backups_among(&destination.list(Name::PREFIX)?);
     backups.sort_by_key(|(name, _)| name.index);
     let newest = BTreeMap::from_iter(backups.iter().map(|backup| (&backup.0.cluster, backup)));
-    let mut all = Point::default();
+    let mut all = RecoveryPoint::default();
     for backup in newest.into_values() {
         for part in parts_of(destination, backup)? {
             let end = end_of(destination, &part)?;
-            all = Point { index: all.index.max(end.index), at_ms: all.at_ms.max(end.at_ms) };
+            all =
+                RecoveryPoint { index: all.index.max(end.index), at_ms: all.at_ms.max(end.at_ms) };
         }
     }
     Ok(all)

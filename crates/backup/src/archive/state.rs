@@ -8,9 +8,9 @@
 use std::io;
 use std::path::Path;
 
-use quorate_api::backup::archive::Point;
+use quorate_api::backup::archive::RecoveryPoint;
 use quorate_api::shards::{Ownership, ShardId, ShardMap, Slots};
-use quorate_offline::archive::planted::{self, Planted};
+use quorate_offline::archive::planted::{self, PlantedBug};
 use quorate_offline::archive::{LogEntry, Replay, logged};
 use quorate_offline::backup::Header;
 use quorate_offline::recover::{Step, Tell};
@@ -36,7 +36,7 @@ pub struct RebuiltState {
     /// The number of entries applied to the backup.
     pub entries: u64,
     /// The group's latest state in the backup location.
-    pub end: Point,
+    pub end: RecoveryPoint,
     /// The time up to which the replayed files are known to contain every write of the group.
     pub complete_until_ms: u64,
     /// The slots that the group serves.
@@ -208,7 +208,7 @@ fn build(
         tell(Step::Replay { entries: header.index.0 - from.index, of: way.end.index - from.index });
         let is_there = next.map_or(header.index.0 == way.end.index, |entry| {
             let at_ms = logged::timestamp_ms(entry).unwrap_or(header.timestamp_ms);
-            target.is_before(Point { index: entry.index.0, at_ms })
+            target.is_before(RecoveryPoint { index: entry.index.0, at_ms })
         });
         if taken.is_none() {
             forks.note(&start, replay);
@@ -250,7 +250,7 @@ struct Search<'a> {
 
 impl<'a> Search<'a> {
     /// Returns the last backup before the target, and its position.
-    fn backup(&self) -> Result<Option<(&'a File, Point)>, ArchiveError> {
+    fn backup(&self) -> Result<Option<(&'a File, RecoveryPoint)>, ArchiveError> {
         for backup in self.group.backups.iter().rev().filter(|(it, _)| it.shards <= self.shards) {
             if !self.target.is_before(named_point(&backup.0)) {
                 // Only the header has the exact time.
@@ -303,7 +303,7 @@ impl<'a> Search<'a> {
             Target::Until(at_ms) => group.whole_until_ms(way.end) >= at_ms,
             Target::End => way.resumes_at.is_none() && way.end.index >= group.watermark,
         };
-        if is_whole || (way.resumes_at.is_some() && planted::is(Planted::MissingFileIgnored)) {
+        if is_whole || (way.resumes_at.is_some() && planted::is(PlantedBug::MissingFileIgnored)) {
             return Ok((start, way));
         }
         let last = &way.files.last().map_or(&start.backup, |(_, file)| file).name;
@@ -356,14 +356,14 @@ impl<'a> Search<'a> {
                 ));
             }
         };
-        let is_alone = |it: &Point| {
+        let is_alone = |it: &RecoveryPoint| {
             !spans.iter().any(|span| (span.from.index..=span.to.index).contains(&it.index))
         };
         let alone = self.group.backups.iter().map(|(name, _)| named_point(name)).filter(is_alone);
         let all = spans.iter().flat_map(|span| [span.from, span.to]).chain(alone);
         let (later, earlier): (Vec<_>, Vec<_>) = all.partition(|it| self.target.is_before(*it));
         let nearest = earlier.into_iter().max().into_iter().chain(later.into_iter().min());
-        let shown = |it: Point| {
+        let shown = |it: RecoveryPoint| {
             format!("before entry {} ({})", it.index.saturating_add(1), exact_time(it.at_ms))
         };
         with_nearest(cause, &Vec::from_iter(nearest.map(shown)))

@@ -8,12 +8,12 @@
 
 use std::collections::BTreeSet;
 
-use quorate_api::backup::archive::Point;
+use quorate_api::backup::archive::RecoveryPoint;
 use quorate_api::command::Routing;
 use quorate_api::scope::Scope;
 use quorate_api::shards::ShardId;
 use quorate_offline::archive::LogEntry;
-use quorate_offline::archive::logged::{self, EnclosingRequestKind, LoggedWrite};
+use quorate_offline::archive::logged::{self, LoggedWrite, RequestKind};
 
 use super::{ArchiveError, ArchiveItem, Entries, Group};
 use crate::Destination;
@@ -40,7 +40,7 @@ pub enum Target {
 
 impl Target {
     /// True if the target precedes `point`, so that the state at `point` includes too much.
-    pub(super) fn is_before(self, point: Point) -> bool {
+    pub(super) fn is_before(self, point: RecoveryPoint) -> bool {
         match self {
             Self::Before(index) | Self::BeforeIn(_, index) => index <= point.index,
             Self::Until(at_ms) => at_ms < point.at_ms,
@@ -49,8 +49,8 @@ impl Target {
     }
 
     /// True if the target includes no entry after `point`.
-    pub(super) fn is_reached_at(self, point: Point) -> bool {
-        self.is_before(Point { index: point.index.saturating_add(1), ..point })
+    pub(super) fn is_reached_at(self, point: RecoveryPoint) -> bool {
+        self.is_before(RecoveryPoint { index: point.index.saturating_add(1), ..point })
     }
 
     /// Determines where the replay of each of `groups` stops.
@@ -152,15 +152,11 @@ impl MultiGroupWrite {
     fn of(write: &LoggedWrite<'_>) -> Option<Self> {
         let is_spread = matches!(write.scope, Some(Scope::Slots { .. }));
         match write.within {
-            EnclosingRequestKind::Nothing if !write.is_continuation() => {
-                Self::of_command(write, is_spread)
-            }
-            EnclosingRequestKind::Transaction if is_spread && write.spec.is_cache_write() => {
+            RequestKind::Nothing if !write.is_continuation() => Self::of_command(write, is_spread),
+            RequestKind::Transaction if is_spread && write.spec.is_cache_write() => {
                 Some(Self::CacheWrite(write.db))
             }
-            EnclosingRequestKind::Nothing
-            | EnclosingRequestKind::Transaction
-            | EnclosingRequestKind::Script => None,
+            RequestKind::Nothing | RequestKind::Transaction | RequestKind::Script => None,
         }
     }
 
@@ -297,14 +293,14 @@ fn nearest(
     group: &Group,
     kinds: &BTreeSet<MultiGroupWrite>,
     at_ms: u64,
-) -> Result<Option<Point>, ArchiveError> {
+) -> Result<Option<RecoveryPoint>, ArchiveError> {
     let (before_ms, after_ms) = if kinds.iter().any(MultiGroupWrite::is_broadcast) {
         (BROADCAST_APART_MS, BROADCAST_APART_MS)
     } else {
         (WRITE_APART_MS, 0)
     };
     let mut entries = Entries::since(destination, group, at_ms.saturating_sub(before_ms));
-    let mut nearest = None::<Point>;
+    let mut nearest = None::<RecoveryPoint>;
     while let Some(found) = entries.read()? {
         let ArchiveItem::Entry(point, entry) = found else { continue };
         let distance_ms = point.at_ms.abs_diff(at_ms);
@@ -334,7 +330,7 @@ mod tests {
                 db: 0,
                 spec,
                 args: words.as_args(),
-                within: EnclosingRequestKind::Nothing,
+                within: RequestKind::Nothing,
                 scope: None,
             };
             assert_eq!(MultiGroupWrite::of(&write).is_some(), is_target);
@@ -347,52 +343,27 @@ mod tests {
         let broadcast = |name, subject| Some(MultiGroupWrite::Broadcast(name, subject));
         let index = Subject::Index(b"x".into());
         for (name, within, scope, expected) in [
-            (
-                "FLUSHALL",
-                EnclosingRequestKind::Nothing,
-                shard,
-                broadcast("FLUSHALL", Subject::AllShards),
-            ),
-            (
-                "FLUSHDB",
-                EnclosingRequestKind::Nothing,
-                shard,
-                broadcast("FLUSHDB", Subject::Database(3)),
-            ),
-            ("FLUSHDB", EnclosingRequestKind::Nothing, Scope::Databases, None),
-            ("FLUSHDB", EnclosingRequestKind::Nothing, Scope::Whole, None),
-            (
-                "FT.DROPINDEX",
-                EnclosingRequestKind::Nothing,
-                Scope::Whole,
-                broadcast("FT.DROPINDEX", index),
-            ),
-            ("DEL", EnclosingRequestKind::Nothing, Scope::Whole, Some(MultiGroupWrite::ByKeys(3))),
-            ("DEL", EnclosingRequestKind::Script, Scope::slot(1), None),
-            (
-                "MSET",
-                EnclosingRequestKind::Nothing,
-                Scope::slot(1),
-                Some(MultiGroupWrite::CacheWrite(3)),
-            ),
-            ("MSET", EnclosingRequestKind::Nothing, Scope::Whole, None),
-            (
-                "SET",
-                EnclosingRequestKind::Transaction,
-                Scope::slot(1),
-                Some(MultiGroupWrite::CacheWrite(3)),
-            ),
-            ("SET", EnclosingRequestKind::Nothing, Scope::slot(1), None),
+            ("FLUSHALL", RequestKind::Nothing, shard, broadcast("FLUSHALL", Subject::AllShards)),
+            ("FLUSHDB", RequestKind::Nothing, shard, broadcast("FLUSHDB", Subject::Database(3))),
+            ("FLUSHDB", RequestKind::Nothing, Scope::Databases, None),
+            ("FLUSHDB", RequestKind::Nothing, Scope::Whole, None),
+            ("FT.DROPINDEX", RequestKind::Nothing, Scope::Whole, broadcast("FT.DROPINDEX", index)),
+            ("DEL", RequestKind::Nothing, Scope::Whole, Some(MultiGroupWrite::ByKeys(3))),
+            ("DEL", RequestKind::Script, Scope::slot(1), None),
+            ("MSET", RequestKind::Nothing, Scope::slot(1), Some(MultiGroupWrite::CacheWrite(3))),
+            ("MSET", RequestKind::Nothing, Scope::Whole, None),
+            ("SET", RequestKind::Transaction, Scope::slot(1), Some(MultiGroupWrite::CacheWrite(3))),
+            ("SET", RequestKind::Nothing, Scope::slot(1), None),
             (
                 "UNLINK",
-                EnclosingRequestKind::Transaction,
+                RequestKind::Transaction,
                 Scope::slot(1),
                 Some(MultiGroupWrite::CacheWrite(3)),
             ),
-            ("INCR", EnclosingRequestKind::Transaction, Scope::slot(1), None),
+            ("INCR", RequestKind::Transaction, Scope::slot(1), None),
             (
                 "SCRIPT.FLUSH",
-                EnclosingRequestKind::Nothing,
+                RequestKind::Nothing,
                 shard,
                 broadcast("SCRIPT.FLUSH", Subject::AllGroups),
             ),

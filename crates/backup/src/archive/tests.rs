@@ -7,8 +7,8 @@ use std::path::Path;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
-use quorate_api::backup::Restorable;
-use quorate_api::backup::archive::Errand;
+use quorate_api::backup::RecoveryStart;
+use quorate_api::backup::archive::UploadRequest;
 use quorate_api::shards::{ShardMap, Slots};
 use quorate_offline::archive::Replay;
 use quorate_offline::backup::Part;
@@ -17,12 +17,12 @@ use super::listing::{reach, way_from};
 use super::*;
 use crate::{Destination, Directory, File, Name, Upload};
 
-fn point(index: u64) -> Point {
-    Point { index, at_ms: index * 1000 }
+fn point(index: u64) -> RecoveryPoint {
+    RecoveryPoint { index, at_ms: index * 1000 }
 }
 
-fn run(first: u64, last: u64) -> Run {
-    Run { cluster: "aa".to_owned(), first, end: point(last) }
+fn run(first: u64, last: u64) -> EntryRange {
+    EntryRange { cluster: "aa".to_owned(), first, end: point(last) }
 }
 
 fn backup(cluster: &str, index: u64) -> Name {
@@ -54,7 +54,7 @@ fn a_file_that_overlaps_others_closes_their_gap() {
     let missing = |since| reach(&place, "aa", since).unwrap().missing;
     assert_eq!([missing(5), missing(45)], [Gap { first: 21, last: 39 }, Gap::default()]);
     assert_eq!(reach(&place, "aa", 1 << 40).unwrap().end, point(50));
-    assert_eq!(reach(&place, "a", 5).unwrap().end, Point::default());
+    assert_eq!(reach(&place, "a", 5).unwrap().end, RecoveryPoint::default());
 }
 
 #[test]
@@ -79,7 +79,7 @@ fn upkeep_finds_the_oldest_backup_without_a_later_gap_and_removes_abandoned_uplo
     let partial = [run(31, 35), run(51, 60)].map(|run| dir.path().join(name::partial(&run, 1)));
     partial.iter().for_each(|path| std::fs::write(path, "").unwrap());
     let found = |known| restorable(&place, "aa", known, &|| ()).unwrap().unwrap();
-    let known = |from, checked| Restorable { from: point(from), checked };
+    let known = |from, checked| RecoveryStart { from: point(from), checked };
     assert_eq!(found(None), known(25, 50));
     assert_eq!(partial.map(|path| path.exists()), [false, true]);
     assert_eq!(found(Some(known(5, 10))), known(25, 50), "there is a gap after what was checked");
@@ -96,7 +96,7 @@ fn a_restore_jumps_beyond_every_cluster_in_the_backup_location() {
 }
 
 /// A copy of a real backup and the first two files of its archive, and those files.
-fn real() -> (tempfile::TempDir, Directory, Vec<(Run, File)>) {
+fn real() -> (tempfile::TempDir, Directory, Vec<(EntryRange, File)>) {
     let from = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/data/archives/0.4.0");
     let (stored, dir) = (Directory::new(&from), tempfile::tempdir().unwrap());
     let (name, backup) = crate::backups_among(&stored.list(Name::PREFIX).unwrap()).remove(0);
@@ -111,7 +111,7 @@ fn real() -> (tempfile::TempDir, Directory, Vec<(Run, File)>) {
 #[test]
 fn verification_counts_the_backups_after_the_end_of_the_archive() {
     let (dir, place, files) = real();
-    let (Run { cluster, end, .. }, last) = &files[1];
+    let (EntryRange { cluster, end, .. }, last) = &files[1];
     let name = Name { at_ms: end.at_ms, index: end.index, cluster: cluster.clone(), shards: 0 };
     let mut later = Vec::new();
     let mut take = |replay: &Replay| replay.write_backup(&mut later);
@@ -129,7 +129,7 @@ fn verification_counts_the_backups_after_the_end_of_the_archive() {
 #[test]
 fn a_log_that_is_ahead_shows_in_the_end_of_the_archive_or_in_a_backup() {
     let (dir, place, files) = real();
-    let Run { cluster, end, .. } = &files[1].0;
+    let EntryRange { cluster, end, .. } = &files[1].0;
     let ahead = |now_ms| log_ahead_ms(&place, (cluster, end.at_ms), now_ms).unwrap();
     assert_eq!([ahead(end.at_ms), ahead(end.at_ms - 60_000)], [None, Some(60_000)]);
 
@@ -159,7 +159,7 @@ fn a_search_ignores_an_expired_unreadable_file_and_continues_after_any_other() {
 #[test]
 fn a_damaged_ends_file_blocks_only_verification_and_a_restore_to_the_end() {
     let (dir, place, files) = real();
-    let Run { cluster, end, .. } = &files[1].0;
+    let EntryRange { cluster, end, .. } = &files[1].0;
     let cluster = cluster.as_str();
     let damaged = ends::name(cluster);
     std::fs::write(dir.path().join(&damaged), "").unwrap();
@@ -201,7 +201,7 @@ fn a_watermark_does_not_demand_a_file_that_still_has_its_temporary_name() {
 #[test]
 fn the_ends_file_of_an_earlier_release_counts_as_a_watermark() {
     let (_dir, place) = place(&[5], &[(2, 10)]);
-    ends::store(&place, ("aa", "n1"), &[Point { index: 31, at_ms: 0 }]).unwrap();
+    ends::store(&place, ("aa", "n1"), &[RecoveryPoint { index: 31, at_ms: 0 }]).unwrap();
     assert_eq!(groups(&place, "aa").unwrap()[0].watermark, 31);
 }
 
@@ -215,12 +215,12 @@ fn a_search_a_replay_and_a_restore_detect_the_loss_of_the_file_that_was_just_upl
         sender.try_send(Ok(content.into())).unwrap();
         drop(sender);
         let (done, mut answer) = tokio::sync::oneshot::channel();
-        carry_out(&place, Errand::Store { run, token: 1, pieces, done });
+        carry_out(&place, UploadRequest::Store { run, token: 1, pieces, done });
         answer.try_recv().unwrap().unwrap();
     }
     assert_eq!(place.list("").unwrap().len(), 4, "one backup, two files and one watermark");
 
-    let (Run { cluster, first, end }, last_file) = &files[1];
+    let (EntryRange { cluster, first, end }, last_file) = &files[1];
     let searched = || {
         let groups = groups(&place, cluster).unwrap();
         let mut entries = Entries::since(&place, &groups[0], 0);
@@ -246,7 +246,7 @@ fn an_idle_group_is_complete_until_its_scheduled_backup_but_not_until_a_manual_o
     for (_, file) in &files {
         place.remove(&file.name).unwrap();
     }
-    let Run { cluster, end, .. } = &files[1].0;
+    let EntryRange { cluster, end, .. } = &files[1].0;
     let (name, file) = listing::backups_of(&place, cluster).unwrap().remove(0);
     let an_hour_later = Name { at_ms: (end.at_ms / 1000 + 3600) * 1000, ..name };
     let scheduled = dir.path().join(an_hour_later.to_string());
@@ -280,7 +280,7 @@ fn an_upload_is_removed_if_its_rename_fails() {
     std::fs::remove_file(&path).unwrap();
     std::fs::create_dir(&path).unwrap();
     let (before, (done, mut answer)) = (place.list("").unwrap(), tokio::sync::oneshot::channel());
-    carry_out(&place, Errand::Store { run, token: 1, pieces, done });
+    carry_out(&place, UploadRequest::Store { run, token: 1, pieces, done });
     let error = answer.try_recv().unwrap().unwrap_err();
     assert!(error.contains("Is a directory"), "{error}");
     let mut added = place.list("").unwrap();
@@ -407,9 +407,9 @@ fn with_a_year_of_files_a_restore_an_upload_and_retention_list_only_a_few_pages(
     assert_eq!(end_of_all(&year).unwrap(), end);
     let way = way_from(&year, "aa", point(3600), |way| way.end.index >= 4000).unwrap();
     assert_eq!(way.files.len(), 40);
-    let known = Restorable { from: point(3600), checked: LAST_BACKUP };
+    let known = RecoveryStart { from: point(3600), checked: LAST_BACKUP };
     let found = restorable(&year, "aa", Some(known), &|| ()).unwrap();
-    assert_eq!(found, Some(Restorable { checked: end.index, ..known }));
+    assert_eq!(found, Some(RecoveryStart { checked: end.index, ..known }));
     prune(&year, "aa", &|| true).unwrap();
     assert_eq!(year.removed.lock().unwrap().len(), 360);
     assert!(year.listed.load(Relaxed) < 5000, "{:?}", year.listed);

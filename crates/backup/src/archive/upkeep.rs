@@ -4,8 +4,8 @@
 use std::io;
 use std::iter::repeat;
 
-use quorate_api::backup::archive::Point;
-use quorate_api::backup::{Restorable, ShardHistory};
+use quorate_api::backup::archive::RecoveryPoint;
+use quorate_api::backup::{RecoveryStart, ShardHistory};
 use quorate_api::shards::ShardId;
 
 use super::forks::forks_after;
@@ -57,7 +57,7 @@ pub fn prune(
 fn prune_until(
     destination: &dyn Destination,
     cluster: &str,
-    oldest: Point,
+    oldest: RecoveryPoint,
     goes_on: &dyn Fn() -> bool,
 ) -> io::Result<()> {
     let mut surplus: Option<String> = None;
@@ -86,17 +86,17 @@ fn prune_until(
 pub fn restorable(
     destination: &dyn Destination,
     cluster: &str,
-    known: Option<Restorable>,
+    known: Option<RecoveryStart>,
     step: &dyn Fn(),
-) -> io::Result<Option<Restorable>> {
+) -> io::Result<Option<RecoveryStart>> {
     let known = known.unwrap_or_default();
     let chain = last_chain(destination, cluster, (known.from.index, known.checked), step)?;
     let mut backups = scheduled(destination, cluster)?.into_iter().map(|it| named_point(&it.0));
     let Some(chain) = chain else {
-        return Ok(backups.next_back().map(|from| Restorable { from, checked: 0 }));
+        return Ok(backups.next_back().map(|from| RecoveryStart { from, checked: 0 }));
     };
     let from = backups.find(|backup| backup.index >= chain.after);
-    Ok(from.map(|from| Restorable { from, checked: chain.end.index }))
+    Ok(from.map(|from| RecoveryStart { from, checked: chain.end.index }))
 }
 
 /// Returns the oldest backup of `cluster`, at or after the root group's entry `index`, after which
@@ -107,7 +107,7 @@ pub(crate) fn restorable_with_shards(
     (cluster, index): (&str, u64),
     shards: &mut [ShardHistory],
     step: &dyn Fn(),
-) -> io::Result<Option<Point>> {
+) -> io::Result<Option<RecoveryPoint>> {
     let mut least = Vec::new();
     for (known, shard) in shards.iter_mut().zip((1..).map(ShardId)) {
         let own = cluster_of(cluster, shard);

@@ -8,7 +8,7 @@ use std::thread;
 
 use bytes::Bytes;
 use quorate_api::Error;
-use quorate_api::backup::archive::{Errand, Point, Run};
+use quorate_api::backup::archive::{EntryRange, RecoveryPoint, UploadRequest};
 use tokio::sync::mpsc;
 
 use super::{ArchiveError, ends, listing, name, read_entries, watermark};
@@ -33,11 +33,11 @@ struct Shared {
     place: Mutex<Option<Arc<dyn Destination>>>,
     /// The request queue, and the groups that have been counted for a thread. Any thread handles
     /// any request.
-    errands: Mutex<(mpsc::Receiver<Errand>, BTreeSet<String>)>,
+    errands: Mutex<(mpsc::Receiver<UploadRequest>, BTreeSet<String>)>,
 }
 
 impl Uploader {
-    pub(crate) fn new(errands: mpsc::Receiver<Errand>) -> Self {
+    pub(crate) fn new(errands: mpsc::Receiver<UploadRequest>) -> Self {
         let shared = Shared { place: Mutex::default(), errands: (errands, BTreeSet::new()).into() };
         Self { shared: Arc::new(shared), has_started: false }
     }
@@ -53,23 +53,23 @@ impl Uploader {
 impl Shared {
     fn start_thread(self: Arc<Self>) -> io::Result<()> {
         let work = move || {
-            while let Some(errand) = self.next() {
+            while let Some(upload_request) = self.next() {
                 let destination = self.place.lock().unwrap_or_else(PoisonError::into_inner).clone();
                 // Without a destination, the node has already abandoned this request.
                 if let Some(destination) = destination {
-                    carry_out(&*destination, errand);
+                    carry_out(&*destination, upload_request);
                 }
             }
         };
         thread::Builder::new().name("backup-archive".to_owned()).spawn(work).map(drop)
     }
 
-    fn next(self: &Arc<Self>) -> Option<Errand> {
+    fn next(self: &Arc<Self>) -> Option<UploadRequest> {
         let (errands, groups) = &mut *self.errands.lock().unwrap_or_else(PoisonError::into_inner);
-        let errand = errands.blocking_recv()?;
-        let (Errand::Find { cluster, .. }
-        | Errand::Store { run: Run { cluster, .. }, .. }
-        | Errand::StoreEnds { cluster, .. }) = &errand;
+        let upload_request = errands.blocking_recv()?;
+        let (UploadRequest::Find { cluster, .. }
+        | UploadRequest::Store { run: EntryRange { cluster, .. }, .. }
+        | UploadRequest::StoreEnds { cluster, .. }) = &upload_request;
         if groups.len() < THREADS_MAX
             && groups.insert(cluster.clone())
             && groups.len() > 1
@@ -77,16 +77,16 @@ impl Shared {
         {
             tracing::warn!("can't start another thread for the archive: {error}");
         }
-        Some(errand)
+        Some(upload_request)
     }
 }
 
 /// Executes a node's archive request, and sends the result to the node. Blocks.
-pub fn carry_out(destination: &dyn Destination, errand: Errand) {
+pub fn carry_out(destination: &dyn Destination, upload_request: UploadRequest) {
     let prepared = destination.prepare();
     // Sending the result fails if the node has stopped, which is harmless.
-    match errand {
-        Errand::Find { cluster, since, done } => {
+    match upload_request {
+        UploadRequest::Find { cluster, since, done } => {
             let reach = prepared.and_then(|()| {
                 let reach = listing::reach(destination, &cluster, since)?;
                 // A recovered or restored cluster has no record of the location's encryption.
@@ -97,15 +97,17 @@ pub fn carry_out(destination: &dyn Destination, errand: Errand) {
             });
             drop(done.send(reach.map_err(|error| error.to_string())));
         }
-        Errand::Store { run, token, pieces, done } => {
+        UploadRequest::Store { run, token, pieces, done } => {
             let prepared = prepared.map_err(ArchiveError::from);
             let stored = prepared.and_then(|()| store(destination, &run, token, pieces));
             drop(done.send(stored.map_err(|error| error.to_string())));
         }
-        Errand::StoreEnds { cluster, by, ends, done } => {
+        UploadRequest::StoreEnds { cluster, by, ends, done } => {
             let stored = prepared.and_then(|()| match ends.as_slice() {
                 // One index without a time says nothing about idle groups, so it is a watermark.
-                [Point { index, at_ms: 0 }] => watermark::raise(destination, &cluster, *index),
+                [RecoveryPoint { index, at_ms: 0 }] => {
+                    watermark::raise(destination, &cluster, *index)
+                }
                 ends => ends::store(destination, (&cluster, &by), ends),
             });
             drop(done.send(stored.map_err(|error| error.to_string())));
@@ -117,7 +119,7 @@ pub fn carry_out(destination: &dyn Destination, errand: Errand) {
 /// read back and verified before the rename. That also detects a stream that ended early.
 fn store(
     destination: &dyn Destination,
-    run: &Run,
+    run: &EntryRange,
     token: u64,
     mut pieces: mpsc::Receiver<Result<Bytes, Error>>,
 ) -> Result<(), ArchiveError> {

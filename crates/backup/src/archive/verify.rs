@@ -9,7 +9,7 @@
 use std::collections::VecDeque;
 use std::path::Path;
 
-use quorate_api::backup::archive::{Gap, Point};
+use quorate_api::backup::archive::{Gap, RecoveryPoint};
 use quorate_api::shards::ShardId;
 use quorate_offline::archive::{LogEntry, Replay};
 use quorate_offline::recover::{Step, Tell};
@@ -33,9 +33,9 @@ pub struct Replayed {
     /// The group that was replayed, or `None` if the cluster is unsharded.
     pub label: Option<ShardId>,
     /// The first backup.
-    pub from: Point,
+    pub from: RecoveryPoint,
     /// The last replayed entry.
-    pub to: Point,
+    pub to: RecoveryPoint,
     /// The digest of the state after the last replayed entry.
     pub digest: u64,
     /// The number of backups that were loaded, or whose digests were compared with the replay.

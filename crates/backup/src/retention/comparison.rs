@@ -8,7 +8,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_api::namespace::NamespaceId;
-use quorate_offline::backup::{Census, DatabaseCensus, ShardCensus};
+use quorate_offline::backup::{Census, DatabaseCounts, ShardCensus};
 
 /// A set of keys whose losses are judged separately. No scope includes the listed caches.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -85,8 +85,8 @@ pub(super) fn compare(earlier: &Census, later: &Census) -> BTreeMap<Scope, Chang
 /// Returns the database of `shard` that continues `database`, or `None` after a flush.
 fn successor_in<'a>(
     shard: &'a ShardCensus,
-    database: &DatabaseCensus,
-) -> Option<&'a DatabaseCensus> {
+    database: &DatabaseCounts,
+) -> Option<&'a DatabaseCounts> {
     shard.databases.iter().find(|it| it.physical == database.physical)
 }
 
@@ -123,7 +123,7 @@ pub(super) mod tests {
 
     /// A shard with the physical ID and key count of its first databases.
     pub(in crate::retention) fn shard(namespace: u16, databases: &[(u32, u64)]) -> ShardCensus {
-        let database = |&(physical, keys)| DatabaseCensus { physical, keys };
+        let database = |&(physical, keys)| DatabaseCounts { physical, keys };
         ShardCensus {
             namespace: NamespaceId::new(namespace).unwrap(),
             keys: databases.iter().map(|(_, keys)| keys).sum(),

@@ -4,7 +4,7 @@
 use std::io;
 use std::time::{Duration, Instant};
 
-use quorate_api::backup::{BackupStatus, Failure, History, Maker, Success};
+use quorate_api::backup::{BackupOwner, BackupStatus, Failure, History, Success};
 use quorate_api::{Backup, Consistency, Error, Handle, OwnedCall, Reply, Status};
 use quorate_env::real::Executor;
 
@@ -101,7 +101,7 @@ impl Record {
     /// the cluster's clock is before `due_ms`. Returns the timestamp of the claim.
     pub(super) fn claim(&mut self, by: &str, seen: &BackupStatus, due_ms: u64) -> Option<u64> {
         let mut history = seen.history.clone();
-        let old = history.maker.replace(Maker { by: by.to_owned(), token: self.token });
+        let old = history.maker.replace(BackupOwner { by: by.to_owned(), token: self.token });
         if let Some(old) = old.filter(|old| old.token != self.token) {
             let reason = "the member stopped or was cut off during the backup";
             add_failure(&mut history, &old.by, reason, self.now_ms());

@@ -78,8 +78,8 @@ fn rank(status: &Status, history: &History) -> u32 {
 
 #[cfg(test)]
 mod tests {
-    use quorate_api::backup::archive::{Gap, Point};
-    use quorate_api::backup::{Failure, Maker, Success};
+    use quorate_api::backup::archive::{Gap, RecoveryPoint};
+    use quorate_api::backup::{BackupOwner, Failure, Success};
     use quorate_api::status::MemberStatus;
 
     use super::*;
@@ -111,7 +111,7 @@ mod tests {
     #[test]
     fn a_gap_makes_a_backup_due_only_when_the_archive_continues_after_it() {
         let is_due = |index, gap| {
-            let end = Some(Point { index, at_ms: 0 });
+            let end = Some(RecoveryPoint { index, at_ms: 0 });
             is_due_after_gap(&ArchiveStatus { end, gap, ..ArchiveStatus::default() })
         };
         let gap = Some(Gap { first: 11, last: 20 });
@@ -136,7 +136,7 @@ mod tests {
 
     #[test]
     fn only_other_members_wait_for_a_claim_to_expire() {
-        let maker = Some(Maker { by: "n3".to_owned(), token: 3 });
+        let maker = Some(BackupOwner { by: "n3".to_owned(), token: 3 });
         assert_eq!(waits(&History { maker, ..made_by("n3", 0) }), [16, 13, 0]);
     }
 }

@@ -8,7 +8,7 @@ use std::time::Instant;
 
 use bytes::Bytes;
 use quorate_api::Backup;
-use quorate_api::backup::{History, Restorable, ShardHistory, Success};
+use quorate_api::backup::{History, RecoveryStart, ShardHistory, Success};
 use quorate_api::shards::ShardId;
 
 use super::{Plan, second_writer};
@@ -171,7 +171,7 @@ pub(super) fn publish_retention(plan: &Plan, history: &History, node: u64) -> io
 /// The restorable range of the archive, in the form that the backup record stores.
 #[derive(Debug)]
 pub(super) struct RestorableRange {
-    pub(super) restorable: Option<Restorable>,
+    pub(super) restorable: Option<RecoveryStart>,
     pub(super) shards: Vec<ShardHistory>,
 }
 
@@ -201,7 +201,7 @@ pub(super) fn keep_up_archive(
     if let Some(root) = restorable.filter(|_| !shards.is_empty()) {
         let whose = (cluster, root.from.index);
         let from = archive::restorable_with_shards(destination, whose, &mut shards, &step)?;
-        restorable = from.map(|from| Restorable { from, ..root });
+        restorable = from.map(|from| RecoveryStart { from, ..root });
     }
     let checked =
         restorable.map(|it| [it.checked].into_iter().chain(shards.iter().map(|it| it.checked)));

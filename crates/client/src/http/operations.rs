@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use quorate_api::prefix::Prefix;
 use quorate_api::shards::Slots;
-use quorate_api::{Caution, MemberPolicy};
+use quorate_api::{MemberPolicy, QuorumCheck};
 use quorate_cluster::documents::binary::Binary;
 use quorate_cluster::documents::changes::{Balance, Changes};
 use quorate_cluster::documents::keys::{KeyPage, ListedKey, MemoryUsages};
@@ -34,8 +34,8 @@ fn member_path(member: &str) -> String {
     format!("/v1/cluster/members/{}", segment(member))
 }
 
-fn force_query(caution: Caution) -> &'static str {
-    if caution == Caution::Force { "?force=true" } else { "" }
+fn force_query(quorum_check: QuorumCheck) -> &'static str {
+    if quorum_check == QuorumCheck::Force { "?force=true" } else { "" }
 }
 
 /// Reads the node's local view.
@@ -66,14 +66,17 @@ pub fn promote_member(member: &str) -> Operation<Done> {
 }
 
 /// Makes `member` a learner.
-pub fn demote_member(member: &str, caution: Caution) -> Operation<Done> {
-    let line = format!("POST {}/demote{}", member_path(member), force_query(caution));
+pub fn demote_member(member: &str, quorum_check: QuorumCheck) -> Operation<Done> {
+    let line = format!("POST {}/demote{}", member_path(member), force_query(quorum_check));
     Operation::new(line, Value::Null)
 }
 
 /// Removes `member` permanently.
-pub fn remove_member(member: &str, caution: Caution) -> Operation<Done> {
-    Operation::new(format!("DELETE {}{}", member_path(member), force_query(caution)), Value::Null)
+pub fn remove_member(member: &str, quorum_check: QuorumCheck) -> Operation<Done> {
+    Operation::new(
+        format!("DELETE {}{}", member_path(member), force_query(quorum_check)),
+        Value::Null,
+    )
 }
 
 /// Transfers leadership to the member `to`, or else to the most up-to-date voter.

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use quorate_api::alarm::AlarmKind;
-use quorate_api::backup::archive::{ArchiveStatus, Point};
+use quorate_api::backup::archive::{ArchiveStatus, RecoveryPoint};
 use quorate_api::backup::{BackupStatus, History, Schedule};
 use quorate_env::calendar;
 
@@ -58,7 +58,7 @@ pub(super) fn parse(backup: &mut Option<BackupStatus>, name: &str, value: &str) 
     Some(())
 }
 
-fn span(archive: &mut Option<ArchiveStatus>) -> &mut (Point, Point) {
+fn span(archive: &mut Option<ArchiveStatus>) -> &mut (RecoveryPoint, RecoveryPoint) {
     archive.get_or_insert_default().restorable.get_or_insert_default()
 }
 
@@ -66,7 +66,7 @@ impl Report {
     /// Describes the time range that the node's archive can restore, or returns `None` without an
     /// archive.
     pub fn restorable(&self) -> Option<String> {
-        let time = |point: Point| {
+        let time = |point: RecoveryPoint| {
             let (date, time) = calendar::utc(point.at_ms);
             format!("{date} {time} UTC")
         };

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use quorate_api::alarm::AlarmKind;
 use quorate_api::backup::BackupStatus;
-use quorate_api::scope::CrossSlot;
+use quorate_api::scope::CrossSlotReport;
 use quorate_api::status::MemberStatus;
 use quorate_api::{MemberPolicy, Status};
 use quorate_env::CpuLoad;
@@ -181,7 +181,7 @@ pub struct Report {
     /// The recent load by user. Nodes before version 0.6.0 report none.
     pub load: Option<NodeLoad>,
     /// The requests that have failed with CROSSSLOT. Nodes before version 0.6.0 report none.
-    pub cross_slot_errors: Option<CrossSlot>,
+    pub cross_slot_errors: Option<CrossSlotReport>,
 }
 
 impl Report {

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use quorate_api::duration;
-use quorate_api::scope::CrossSlot;
+use quorate_api::scope::CrossSlotReport;
 
 use super::finding::{Finding, State};
 use super::report::Report;
@@ -12,9 +12,9 @@ use super::report::Report;
 const REPORTED_FOR: Duration = Duration::from_hours(24);
 
 /// Extracts the node's CROSSSLOT errors from `INFO shards`.
-pub(super) fn parse(info: &str) -> Option<CrossSlot> {
+pub(super) fn parse(info: &str) -> Option<CrossSlotReport> {
     let field = |name: &str| info.lines().find_map(|line| line.strip_prefix(name));
-    Some(CrossSlot {
+    Some(CrossSlotReport {
         count: field("cross_slot_errors:")?.parse().ok()?,
         last_ms: field("cross_slot_errors_last_ms:")?.parse().ok()?,
         names: field("cross_slot_errors_commands:")?.split(',').map(str::to_owned).collect(),
@@ -24,7 +24,7 @@ pub(super) fn parse(info: &str) -> Option<CrossSlot> {
 /// Returns a finding if a client of the node has recently received CROSSSLOT. The finding is only
 /// advice, because the cluster itself is healthy.
 pub(super) fn failed_requests(report: &Report) -> Option<Finding> {
-    let CrossSlot { count, last_ms, names } = report.cross_slot_errors.as_ref()?;
+    let CrossSlotReport { count, last_ms, names } = report.cross_slot_errors.as_ref()?;
     let age = Duration::from_secs((report.wall_us / 1000).saturating_sub(*last_ms) / 1000);
     if report.shards.is_empty() || age > REPORTED_FOR {
         return None;

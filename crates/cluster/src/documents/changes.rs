@@ -108,7 +108,7 @@ impl<M> Changes<M> {
 
 impl From<&LayoutStatus> for Changes {
     fn from(layout: &LayoutStatus) -> Self {
-        let usage = |load: &placement::MachineLoad| NodeUsage {
+        let usage = |load: &placement::ReportedLoad| NodeUsage {
             id: load.name.clone(),
             shards: load.shards,
             memory_bytes: load.memory_bytes,

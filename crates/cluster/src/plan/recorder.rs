@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_api::namespace::{NamespaceId, Namespaces};
-use quorate_api::scope::{CrossSlot, FullScope, is_divided};
-use quorate_api::traffic::{Observed, Observer, Origin, ScriptRun};
+use quorate_api::scope::{CrossSlotReport, FullScope, is_divided};
+use quorate_api::traffic::{ObservedAccess, Observer, Origin, ScriptRun};
 
 use super::labels::{Label, Labels};
 use super::rules::{Access, Rules, Usage, accesses, calls, is_script, scope_of_run};
@@ -82,28 +82,32 @@ fn conflicting_keys(table: &Namespaces, accesses: &[Access<'_>]) -> Vec<String> 
     [first].into_iter().chain(other).map(describe_access).collect()
 }
 
-fn describe_command(request: Observed<'_>) -> String {
-    let names = BTreeSet::from_iter(calls(request).map(|call| CrossSlot::name_of(call.spec.id)));
+fn describe_command(request: ObservedAccess<'_>) -> String {
+    let names =
+        BTreeSet::from_iter(calls(request).map(|call| CrossSlotReport::name_of(call.spec.id)));
     let names = Vec::from_iter(names.into_iter().take(SHOWN_COMMANDS_MAX)).join(", ");
     match request {
-        Observed::Command(..) => names,
-        Observed::Transaction(..) => format!("MULTI ({names})"),
-        Observed::ScriptCall(script, ..) => format!("{} ({names})", printable(script.as_bytes())),
+        ObservedAccess::Command(..) => names,
+        ObservedAccess::Transaction(..) => format!("MULTI ({names})"),
+        ObservedAccess::ScriptCall(script, ..) => {
+            format!("{} ({names})", printable(script.as_bytes()))
+        }
     }
 }
 
-fn is_write(request: Observed<'_>) -> bool {
+fn is_write(request: ObservedAccess<'_>) -> bool {
     calls(request).any(|call| call.spec.asked_for(call.args).is_write())
 }
 
 impl Observer for Recorder {
-    fn observe(&mut self, request: Observed<'_>) {
+    fn observe(&mut self, request: ObservedAccess<'_>) {
         if self.rules.already_fails(request) {
             return;
         }
         let accesses = accesses(request);
         let mut client = None;
-        if let Observed::Command(origin, _) | Observed::Transaction(origin, _) = request {
+        if let ObservedAccess::Command(origin, _) | ObservedAccess::Transaction(origin, _) = request
+        {
             let sender = self.describe_client(origin);
             self.record_callers(request, &sender);
             self.check_order(origin, request, &accesses);
@@ -116,7 +120,7 @@ impl Observer for Recorder {
         {
             let command = describe_command(request);
             let kind = match request {
-                Observed::ScriptCall(_, run, _) => self.kind_of_script(run),
+                ObservedAccess::ScriptCall(_, run, _) => self.kind_of_script(run),
                 _ => command.clone(),
             };
             let keys = conflicting_keys(&self.rules.future, &accesses);
@@ -156,7 +160,7 @@ impl Recorder {
         format!("{:x}/{}/{namespace}", run.fingerprint, run.db)
     }
 
-    fn record_callers(&mut self, request: Observed<'_>, client: &ClientInfo) {
+    fn record_callers(&mut self, request: ObservedAccess<'_>, client: &ClientInfo) {
         for call in calls(request).filter(is_script) {
             if self.summary.callers.len() < CALLERS_MAX {
                 let kind = self.kind_of_script(&ScriptRun::of(call.db, call.spec, call.args));
@@ -166,8 +170,14 @@ impl Recorder {
     }
 
     /// Updates the rows of the request's keys, and joins the rows if they must share a shard.
-    fn count(&mut self, request: Observed<'_>, all: &[Access<'_>], client: Option<&ClientInfo>) {
-        let is_split_up = matches!(request, Observed::Command(_, call) if is_divided(call.spec.id));
+    fn count(
+        &mut self,
+        request: ObservedAccess<'_>,
+        all: &[Access<'_>],
+        client: Option<&ClientInfo>,
+    ) {
+        let is_split_up =
+            matches!(request, ObservedAccess::Command(_, call) if is_divided(call.spec.id));
         let uses_cache = all.iter().any(|(_, db, bytes)| self.rules.caches.contains(*db, bytes));
         let mut obstacle = None;
         if uses_cache && self.rules.breaks(&self.spread_caches, request) {
@@ -178,7 +188,7 @@ impl Recorder {
         for &(usage, db, bytes) in all {
             let row = self.summary.bounded_row(&self.labels, self.labels.of_key(db, bytes));
             row.is_searched |= usage == Usage::Pattern;
-            row.has_scripts |= matches!(request, Observed::ScriptCall(..));
+            row.has_scripts |= matches!(request, ObservedAccess::ScriptCall(..));
             if row.prevents_spreading.is_none() {
                 row.prevents_spreading.clone_from(&obstacle);
             }
@@ -199,7 +209,12 @@ impl Recorder {
     /// example, Sidekiq enqueues with two commands, but clears a queue in a transaction.
     ///
     /// A listed cache is exempt, because the operator has declared its keys disposable.
-    fn join_written_keys(&mut self, origin: Origin<'_>, request: Observed<'_>, all: &[Access<'_>]) {
+    fn join_written_keys(
+        &mut self,
+        origin: Origin<'_>,
+        request: ObservedAccess<'_>,
+        all: &[Access<'_>],
+    ) {
         // HTTP requests have no connection ID.
         if origin.id == 0 || !is_write(request) {
             return;
@@ -234,7 +249,7 @@ impl Recorder {
     }
 
     /// Looks for consecutive pipelined writes that are ordered now, but not after the split.
-    fn check_order(&mut self, origin: Origin<'_>, request: Observed<'_>, all: &[Access<'_>]) {
+    fn check_order(&mut self, origin: Origin<'_>, request: ObservedAccess<'_>, all: &[Access<'_>]) {
         if !origin.is_pipelined {
             self.last_writes.remove(&origin.id);
         }

@@ -5,7 +5,7 @@ use quorate_api::namespace::{NamespaceId, Namespaces};
 use quorate_api::prefix::{Prefix, PrefixSet};
 use quorate_api::scope::{ClientRequest, FullScope, decide, named_keys, searched_prefixes};
 use quorate_api::shards::ShardMap;
-use quorate_api::traffic::{Observed, ScriptRun};
+use quorate_api::traffic::{ObservedAccess, ScriptRun};
 use quorate_api::{Call, OwnedCall};
 
 use super::labels::Labels;
@@ -54,14 +54,14 @@ impl Rules {
     }
 
     /// Returns true if `request` fails even without a further split.
-    pub(super) fn already_fails(&self, request: Observed<'_>) -> bool {
+    pub(super) fn already_fails(&self, request: ObservedAccess<'_>) -> bool {
         // A replica reports only the calls that it has admitted.
-        let is_admitted = matches!(request, Observed::ScriptCall(..));
+        let is_admitted = matches!(request, ObservedAccess::ScriptCall(..));
         self.is_sharded && !is_admitted && self.refuses(&self.current, request)
     }
 
     /// Returns true if changing the layout to `table` can break `request`.
-    pub(super) fn breaks(&self, table: &Namespaces, request: Observed<'_>) -> bool {
+    pub(super) fn breaks(&self, table: &Namespaces, request: ObservedAccess<'_>) -> bool {
         self.refuses(table, request)
             || (displaces_script(table, request) && !displaces_script(&self.current, request))
             || calls(request).any(|call| self.may_move_derived_keys(table, &call))
@@ -78,11 +78,11 @@ impl Rules {
             && searched_prefixes(call.db, call.spec, call.args).into_iter().any(is_divided_further)
     }
 
-    fn refuses(&self, table: &Namespaces, request: Observed<'_>) -> bool {
+    fn refuses(&self, table: &Namespaces, request: ObservedAccess<'_>) -> bool {
         let request = match request {
-            Observed::Command(_, call) => ClientRequest::Command(call),
-            Observed::Transaction(_, transaction) => ClientRequest::Transaction(transaction),
-            Observed::ScriptCall(_, run, Call { db, spec, args, .. }) => {
+            ObservedAccess::Command(_, call) => ClientRequest::Command(call),
+            ObservedAccess::Transaction(_, transaction) => ClientRequest::Transaction(transaction),
+            ObservedAccess::ScriptCall(_, run, Call { db, spec, args, .. }) => {
                 return table.admit_call(scope_of_run(table, run), db, spec, args).is_err();
             }
         };
@@ -99,8 +99,8 @@ pub(super) fn scope_of_run(table: &Namespaces, run: &ScriptRun) -> FullScope {
 
 /// Returns true if a transaction takes a script without keys out of the scope in which the script
 /// would run alone. The script's calls are judged in that scope, so they prove nothing then.
-fn displaces_script(table: &Namespaces, request: Observed<'_>) -> bool {
-    let Observed::Transaction(_, transaction) = request else { return false };
+fn displaces_script(table: &Namespaces, request: ObservedAccess<'_>) -> bool {
+    let ObservedAccess::Transaction(_, transaction) = request else { return false };
     let mut scripts = calls(request).filter(is_script_without_keys).peekable();
     scripts.peek().is_some()
         && table
@@ -117,10 +117,12 @@ fn is_script_without_keys(call: &Call<'_>) -> bool {
 }
 
 /// Returns the commands of `request`.
-pub(super) fn calls(request: Observed<'_>) -> impl Iterator<Item = Call<'_>> {
+pub(super) fn calls(request: ObservedAccess<'_>) -> impl Iterator<Item = Call<'_>> {
     let (single, queued): (_, &[OwnedCall]) = match request {
-        Observed::Command(_, call) | Observed::ScriptCall(_, _, call) => (Some(call), &[]),
-        Observed::Transaction(_, transaction) => (None, transaction.calls.as_slice()),
+        ObservedAccess::Command(_, call) | ObservedAccess::ScriptCall(_, _, call) => {
+            (Some(call), &[])
+        }
+        ObservedAccess::Transaction(_, transaction) => (None, transaction.calls.as_slice()),
     };
     single.into_iter().chain(queued.iter().map(OwnedCall::as_call))
 }
@@ -139,14 +141,14 @@ pub(super) enum Usage {
 pub(super) type Access<'a> = (Usage, u8, &'a [u8]);
 
 /// Returns everything that determines the scope of `request`.
-pub(super) fn accesses(request: Observed<'_>) -> Vec<Access<'_>> {
+pub(super) fn accesses(request: ObservedAccess<'_>) -> Vec<Access<'_>> {
     let mut all: Vec<Access<'_>> = Vec::new();
     match request {
-        Observed::Command(..) => {}
-        Observed::Transaction(_, transaction) => {
+        ObservedAccess::Command(..) => {}
+        ObservedAccess::Transaction(_, transaction) => {
             all.extend(transaction.watches.iter().map(|it| (Usage::Key, it.db, &*it.key)));
         }
-        Observed::ScriptCall(_, run, _) => {
+        ObservedAccess::ScriptCall(_, run, _) => {
             let usage = if run.key.is_some() { Usage::Key } else { Usage::NoKeys };
             all.push((usage, run.db, run.key.as_deref().unwrap_or_default()));
         }
@@ -157,7 +159,7 @@ pub(super) fn accesses(request: Observed<'_>) -> Vec<Access<'_>> {
             all.push((Usage::NoKeys, call.db, b"".as_slice()));
         }
         // The router sends a top-level SCAN, KEYS or FLUSHDB to every shard that is involved.
-        let is_top_level = matches!(request, Observed::Command(..));
+        let is_top_level = matches!(request, ObservedAccess::Command(..));
         let needs_one_shard =
             matches!(call.spec.routing, Routing::TwoDatabases | Routing::NewIndex);
         if is_top_level && keys.is_empty() && !needs_one_shard {

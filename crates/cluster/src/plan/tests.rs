@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use quorate_api::prefix::{Prefix, PrefixSet};
 use quorate_api::shards::ShardMap;
-use quorate_api::traffic::{Observed, Observer as _, Origin, ScriptRun};
+use quorate_api::traffic::{ObservedAccess, Observer as _, Origin, ScriptRun};
 use quorate_api::{OwnedCall, Transaction, Watch};
 
 use super::proposals::{Benefit, propose};
@@ -32,8 +32,8 @@ fn watch(rules: &Rules, visibility: Visibility, lines: &[&str]) -> Summary {
         } else if let Some((script, inner)) = line.split_once(" -> ") {
             let script = call(script);
             let run = ScriptRun::of(script.db, script.spec, script.args.as_args());
-            front.observe(Observed::Command(origin, script.as_call()));
-            leader.observe(Observed::ScriptCall("script x", &run, call(inner).as_call()));
+            front.observe(ObservedAccess::Command(origin, script.as_call()));
+            leader.observe(ObservedAccess::ScriptCall("script x", &run, call(inner).as_call()));
         } else if line.contains("; ") {
             let mut transaction = Transaction::default();
             for part in line.split("; ") {
@@ -44,9 +44,9 @@ fn watch(rules: &Rules, visibility: Visibility, lines: &[&str]) -> Summary {
                     None => transaction.calls.push(call(part)),
                 }
             }
-            front.observe(Observed::Transaction(origin, &transaction));
+            front.observe(ObservedAccess::Transaction(origin, &transaction));
         } else {
-            front.observe(Observed::Command(origin, call(line).as_call()));
+            front.observe(ObservedAccess::Command(origin, call(line).as_call()));
         }
     }
     let sent = serde_json::to_vec(&leader.summary).unwrap();

@@ -6,13 +6,13 @@ use raft::eraftpb::{Entry, EntryType, Message, MessageType};
 use raft::{Ready, StateRole};
 
 use super::{
-    CommittedEntry, ENTRY_OVERHEAD, EntryBody, Group, GroupOutput, MessagesAwaitingFsync,
-    OutgoingMessage,
+    CommittedEntry, ENTRY_OVERHEAD, EntryBody, Group, GroupOutput, OutgoingMessage,
+    UnsyncedMessages,
 };
 use crate::configuration::{ConfigurationChange, MemberChange, MembershipConfig};
 use crate::log::{HardState, Log, LogBatch, LogEntry, LogWriteId, WriteCompletion};
 use crate::observer::{AppendedEntry, FaultInjectionPoint, GroupObserver};
-use crate::planted::{self, Planted};
+use crate::planted::{self, PlantedBug};
 use crate::tail::SnapshotMetadata;
 use crate::{Index, NodeId, Term, message};
 
@@ -23,7 +23,7 @@ pub struct FatalLogError(pub String);
 
 /// Whether a log write contains Raft entries.
 #[derive(Clone, Copy)]
-struct LogWriteHasEntries(bool);
+struct WriteContent(bool);
 
 impl Group {
     /// Processes one batch of pending Raft work, and adds the caller's tasks to `out`. After ticks,
@@ -51,7 +51,7 @@ impl Group {
             self.send(message, out);
         }
         let (ticket, entries) = self.write(&mut ready, out)?;
-        let ticket = ticket.filter(|_| !planted::is(Planted::ReplyBeforeFsync));
+        let ticket = ticket.filter(|_| !planted::is(PlantedBug::ReplyBeforeFsync));
         self.hold_back(&mut ready, ticket, entries, out);
         let committed = ready.take_committed_entries();
         let (number, waits) = (ready.number(), ticket.is_some() || !self.waiting.is_empty());
@@ -77,7 +77,7 @@ impl Group {
         &mut self,
         ready: &mut Ready,
         out: &mut GroupOutput,
-    ) -> Result<(Option<LogWriteId>, LogWriteHasEntries), FatalLogError> {
+    ) -> Result<(Option<LogWriteId>, WriteContent), FatalLogError> {
         let mut batch =
             LogBatch { group: self.group, sync: ready.must_sync(), ..LogBatch::default() };
         if !ready.snapshot().is_empty() {
@@ -104,7 +104,7 @@ impl Group {
                 vote: NodeId(state.vote),
                 commit: Index(state.commit),
             });
-            if planted::is(Planted::VoteNotPersisted)
+            if planted::is(PlantedBug::VoteNotPersisted)
                 && let Some(state) = &mut batch.hard_state
             {
                 state.vote = NodeId(0);
@@ -112,11 +112,11 @@ impl Group {
             self.raw.mut_store().set_hard_state(state.clone());
         }
         if batch.reset_to.is_none() && batch.entries.is_empty() && batch.hard_state.is_none() {
-            return Ok((None, LogWriteHasEntries(false)));
+            return Ok((None, WriteContent(false)));
         }
         let sync = batch.sync;
         let ticket = self.submit_in_pieces(batch)?;
-        Ok((sync.then_some(ticket), LogWriteHasEntries(!entries.is_empty())))
+        Ok((sync.then_some(ticket), WriteContent(!entries.is_empty())))
     }
 
     /// Submits `batch`, and splits it if it is too large for the log, as when a follower catches
@@ -151,7 +151,7 @@ impl Group {
         &mut self,
         ready: &mut Ready,
         ticket: Option<LogWriteId>,
-        entries: LogWriteHasEntries,
+        entries: WriteContent,
         out: &mut GroupOutput,
     ) {
         let number = ready.number();
@@ -172,7 +172,7 @@ impl Group {
             self.send(message, out);
         }
         let term = self.term();
-        self.waiting.push_back(MessagesAwaitingFsync {
+        self.waiting.push_back(UnsyncedMessages {
             ticket,
             number,
             term,
@@ -293,7 +293,7 @@ impl Group {
         if change.is_fork() {
             return Ok(EntryBody::Change { configuration: self.apply_fork(&change), change });
         }
-        if change.steps.len() > 1 && planted::is(Planted::MembersWithoutJoint) {
+        if change.steps.len() > 1 && planted::is(PlantedBug::MembersWithoutJoint) {
             return Ok(EntryBody::Change { configuration: self.jump(&change.steps), change });
         }
         let state = match self.raw.apply_conf_change(&change.to_raft()) {

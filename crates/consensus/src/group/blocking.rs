@@ -16,7 +16,7 @@ use raft::StateRole;
 
 use super::Group;
 use crate::log::LogBatch;
-use crate::planted::{self, Planted};
+use crate::planted::{self, PlantedBug};
 
 /// How many log writes run on the worker thread after each call of `keep_loop_free`.
 const WRITES_ON_LANE: u8 = 8;
@@ -34,7 +34,7 @@ impl Group {
         // keep responding to heartbeats if all disks stall, so that the leader stays and serves
         // reads.
         let is_spare =
-            first.index.0 <= raft.raft_log.committed && !planted::is(Planted::SpareWritesOnLoop);
+            first.index.0 <= raft.raft_log.committed && !planted::is(PlantedBug::SpareWritesOnLoop);
         if is_spare || raft.state != StateRole::Follower {
             self.keep_loop_free();
         }

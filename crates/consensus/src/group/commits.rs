@@ -9,7 +9,7 @@
 use raft::StateRole;
 
 use super::Group;
-use crate::planted::{self, Planted};
+use crate::planted::{self, PlantedBug};
 use crate::{Index, Term};
 
 impl Group {
@@ -26,7 +26,7 @@ impl Group {
             return;
         }
         let reached = index.0.min(raft.raft_log.last_index());
-        if planted::is(Planted::CommitWithoutTerm) {
+        if planted::is(PlantedBug::CommitWithoutTerm) {
             return raft.raft_log.commit_to(reached);
         }
         raft.raft_log.maybe_commit(reached, term.0);

@@ -22,7 +22,7 @@ use raft::eraftpb::{Entry, EntryType, Message, MessageType};
 use super::{Group, GroupError};
 use crate::configuration::{ConfigurationChange, MemberChange, MembershipConfig};
 use crate::log::LogEntry;
-use crate::planted::{self, Planted};
+use crate::planted::{self, PlantedBug};
 use crate::{Index, Term, message};
 
 /// The terms of a group that a shard split creates start at the first multiple of this value above
@@ -119,7 +119,7 @@ impl Group {
             false => message.entries.iter().any(|it| (it.index, it.term) == (index.0, term.0)),
         };
         if let Some((index, term)) = fork.seen.iter().find(is_senders) {
-            let end = index.0 + u64::from(planted::is(Planted::ForkOneEntryLate));
+            let end = index.0 + u64::from(planted::is(PlantedBug::ForkOneEntryLate));
             let is_taken = |it: &&Entry| it.index <= end || is_fork_between(term.0, it.term);
             let taken = message.entries.iter().take_while(is_taken).count();
             message.entries.truncate(taken);

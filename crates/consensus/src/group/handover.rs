@@ -13,7 +13,7 @@ use super::Group;
 
 /// A saved leadership transfer request (`MsgTimeoutNow`) that has not started a campaign yet.
 #[derive(Debug)]
-pub(super) struct DeferredLeaderTransfer {
+pub(super) struct DeferredTransfer {
     message: Message,
     /// Ticks until the transfer request expires. A later campaign would disrupt a leader that
     /// resumed writes.
@@ -23,10 +23,8 @@ pub(super) struct DeferredLeaderTransfer {
 impl Group {
     /// Saves a leadership transfer request if raft-rs may ignore it because of unapplied entries.
     pub(super) fn keep_order(&mut self, message: &Message) {
-        let order = DeferredLeaderTransfer {
-            message: message.clone(),
-            ticks_left: self.pace.election_ticks / 2,
-        };
+        let order =
+            DeferredTransfer { message: message.clone(), ticks_left: self.pace.election_ticks / 2 };
         self.early_order = self.has_unapplied().then(|| Box::new(order));
     }
 

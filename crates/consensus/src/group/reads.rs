@@ -17,7 +17,7 @@ use raft::eraftpb::{Entry, Message, MessageType};
 use super::{Group, GroupOutput, GroupRole};
 use crate::configuration::MembershipConfig;
 use crate::observer::FaultInjectionPoint;
-use crate::planted::{self, Planted};
+use crate::planted::{self, PlantedBug};
 use crate::{Index, NodeId, Term};
 
 /// One in this many leadership checks for reads (read rounds) contacts all members, to detect a
@@ -107,7 +107,7 @@ impl Group {
     pub fn is_confirmed_by(&self, asker: NodeId, term: Term) -> bool {
         let configuration = self.raw.store().configuration();
         let is_quorum = configuration.has_quorum(|node| node == self.node || node == asker)
-            || planted::is(Planted::AnyAskerConfirms);
+            || planted::is(PlantedBug::AnyAskerConfirms);
         is_quorum && term == self.term() && self.can_read()
     }
 
@@ -118,7 +118,7 @@ impl Group {
     /// own reads. The result appears in [`GroupOutput::reads`], unless this node loses leadership
     /// first, which [`GroupOutput::role_changed`] reports.
     pub fn start_round(&mut self, now: Mono, askers: &[NodeId]) -> Option<u64> {
-        if planted::is(Planted::ReadBeforeOwnTermCommit) && !self.can_read() {
+        if planted::is(PlantedBug::ReadBeforeOwnTermCommit) && !self.can_read() {
             return self.start_round_too_early(now);
         }
         if !self.can_read() {
@@ -160,7 +160,7 @@ impl Group {
     /// True if the leader's lease is valid at `now`, so that it may serve a read at its commit
     /// index without contacting a quorum.
     pub fn lease_holds(&self, now: Mono) -> bool {
-        if planted::is(Planted::LeaseByTicks) {
+        if planted::is(PlantedBug::LeaseByTicks) {
             return self.can_read() && self.raw.raft.in_lease();
         }
         self.can_read() && self.lease.holds(self.term(), now)
@@ -171,7 +171,7 @@ impl Group {
     /// leader, but has no lease for the rest of the term.
     pub fn transfer(&mut self, to: NodeId) {
         let term = self.term();
-        if planted::is(Planted::LeaseKeptDuringTransfer) {
+        if planted::is(PlantedBug::LeaseKeptDuringTransfer) {
             return self.raw.transfer_leader(to.0);
         }
         self.lease.give_up(term);
@@ -184,7 +184,7 @@ impl Group {
         {
             self.rounds.pop_front();
             if round.number == number && round.term == self.term() {
-                let round = if planted::is(Planted::LeaseFromReceiveTimes) {
+                let round = if planted::is(PlantedBug::LeaseFromReceiveTimes) {
                     ReadHeartbeatRound { sent: planted::noted_time(), ..round }
                 } else {
                     round

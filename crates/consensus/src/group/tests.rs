@@ -8,7 +8,7 @@ use raft::eraftpb::{Message, MessageType};
 
 use super::*;
 use crate::configuration::{ConfigurationChange, MemberChange};
-use crate::log::tests::world::{GROUP, World, drain, write};
+use crate::log::tests::world::{Fixture, GROUP, drain, write};
 use crate::log::{LogBatch, LogEntry};
 
 mod upstream;
@@ -22,11 +22,11 @@ fn started(seed: u64, later: Duration) -> Group {
 }
 
 fn started_as(node: NodeId, seed: u64, later: Duration) -> Group {
-    started_in(&World::new(), node, seed, later)
+    started_in(&Fixture::new(), node, seed, later)
 }
 
-fn started_in(world: &World, node: NodeId, seed: u64, later: Duration) -> Group {
-    let (mut log, _) = world.open().unwrap();
+fn started_in(fixture: &Fixture, node: NodeId, seed: u64, later: Duration) -> Group {
+    let (mut log, _) = fixture.open().unwrap();
     let entry = LogEntry {
         index: Index(1),
         term: Term(1),
@@ -38,7 +38,7 @@ fn started_in(world: &World, node: NodeId, seed: u64, later: Duration) -> Group 
         LogBatch { group: GROUP, entries: vec![entry], sync: true, ..LogBatch::default() },
     );
     let voters = (1..=3).map(NodeId).collect();
-    let start = GroupStartParams {
+    let start = GroupInit {
         group: GROUP,
         node,
         pace: Pace::default(),
@@ -134,10 +134,10 @@ fn a_member_that_has_two_changes_in_its_log_goes_by_the_first_whatever_commit_in
         let data = ConfigurationChange { steps, context: b"context".as_slice().into() }.encode();
         LogEntry { index: Index(index), term: Term(1), kind: message::kind::CHANGE, data }
     };
-    let (mut log, _) = World::new().open().unwrap();
+    let (mut log, _) = Fixture::new().open().unwrap();
     let entries = vec![promote(1, 4), promote(2, 5)];
     write(&mut log, LogBatch { group: GROUP, entries, sync: true, ..LogBatch::default() });
-    let start = GroupStartParams {
+    let start = GroupInit {
         group: GROUP,
         node: NodeId(3),
         pace: Pace::default(),
@@ -180,8 +180,8 @@ fn a_member_that_has_two_changes_in_its_log_goes_by_the_first_whatever_commit_in
 
 #[test]
 fn an_applied_membership_change_is_still_committed_after_a_crash_of_an_idle_member() {
-    let world = World::new();
-    let mut group = started_in(&world, NodeId(1), 1, Duration::ZERO);
+    let fixture = Fixture::new();
+    let mut group = started_in(&fixture, NodeId(1), 1, Duration::ZERO);
     replay(&mut group);
     let run_until_idle = |group: &mut Group| {
         let mut out = GroupOutput::default();
@@ -210,7 +210,7 @@ fn an_applied_membership_change_is_still_committed_after_a_crash_of_an_idle_memb
     assert_eq!(group.configuration().voters, [NodeId(1), NodeId(2)]);
 
     drop(group);
-    let (_, recovered) = world.open().unwrap();
+    let (_, recovered) = fixture.open().unwrap();
     assert_eq!(recovered.groups[&GROUP].hard_state.commit, index);
 }
 
@@ -364,10 +364,10 @@ fn old_entries_are_read_only_for_a_follower_whose_link_has_space() {
 
 #[test]
 fn a_grant_does_not_make_the_write_path_disagree_with_the_health_check_about_a_full_disk() {
-    let mut world = World::new();
-    world.config.segment_bytes = 64 * 1024;
-    let group = started_in(&world, NodeId(1), 1, Duration::ZERO);
-    world.leave_free(8_000);
+    let mut fixture = Fixture::new();
+    fixture.config.segment_bytes = 64 * 1024;
+    let group = started_in(&fixture, NodeId(1), 1, Duration::ZERO);
+    fixture.leave_free(8_000);
     let mut index = Index(1);
     while !group.is_short() {
         let grant = ordinary(&group.log().borrow());

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::error::LogError;
-use crate::ReplicaResourceShare;
+use crate::ResourceShare;
 
 /// The maximum size of a segment. It ensures that an offset always fits into 32 bits.
 pub const SEGMENT_BYTES_MAX: u64 = 1 << 30;
@@ -20,7 +20,7 @@ pub struct LogConfig {
     /// unless a batch needs this size: see [`super::Log::keep_within`].
     pub segment_bytes: u64,
     /// This Raft member's share of the process-wide limits, which scales the usual segment size.
-    pub share: ReplicaResourceShare,
+    pub share: ResourceShare,
     /// The preallocated space that new proposals must leave free, so that votes, terms, commit
     /// indexes and compaction records can be written on a full disk. At most an eighth of a segment
     /// is reserved.
@@ -33,7 +33,7 @@ impl Default for LogConfig {
     fn default() -> Self {
         Self {
             segment_bytes: 64 * 1024 * 1024,
-            share: ReplicaResourceShare::WHOLE,
+            share: ResourceShare::WHOLE,
             reserve_bytes: 4 * 1024 * 1024,
             retry_after: Duration::from_secs(1),
         }

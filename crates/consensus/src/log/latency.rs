@@ -12,14 +12,14 @@ const LATELY: usize = 16;
 
 /// The durations of the most recent fsyncs or log writes.
 #[derive(Clone, Debug, Default)]
-pub(super) struct RecentWriteLatencies {
+pub(super) struct RecentLatencies {
     recent: VecDeque<Duration>,
     count: u64,
     /// Caches the result of [`Self::lately`], which every tick needs, until the next write.
     median: OnceCell<Duration>,
 }
 
-impl RecentWriteLatencies {
+impl RecentLatencies {
     /// Records a sample, and drops the oldest sample if the history is full.
     pub(super) fn note(&mut self, duration: Duration) {
         if self.recent.len() == REMEMBERED {
@@ -70,7 +70,7 @@ mod tests {
 
     #[test]
     fn p99_forgets_what_is_long_past() {
-        let mut latency = RecentWriteLatencies::default();
+        let mut latency = RecentLatencies::default();
         assert_eq!(latency.p99(), Duration::ZERO);
         latency.note(Duration::from_secs(9));
         for ms in 0..REMEMBERED {
@@ -83,7 +83,7 @@ mod tests {
 
     #[test]
     fn a_disk_that_has_stalled_is_not_trusted_until_that_is_forgotten() {
-        let (mut latency, ms) = (RecentWriteLatencies::default(), Duration::from_millis);
+        let (mut latency, ms) = (RecentLatencies::default(), Duration::from_millis);
         let mut is_quick_after = |count, took| {
             (0..count).for_each(|_| latency.note(ms(took)));
             latency.is_within(ms(2), ms(50))
@@ -98,7 +98,7 @@ mod tests {
 
     #[test]
     fn one_slow_write_is_not_slow_lately_and_many_are() {
-        let mut latency = RecentWriteLatencies::default();
+        let mut latency = RecentLatencies::default();
         assert_eq!(latency.lately(), Duration::ZERO);
         (0..REMEMBERED).for_each(|_| latency.note(Duration::from_millis(1)));
         latency.note(Duration::from_secs(9));

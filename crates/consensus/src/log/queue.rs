@@ -20,15 +20,15 @@ use quorate_env::{Clock, Disk, Env, Lane, Mono};
 use tokio::sync::oneshot;
 
 use self::pace::LastIoTimes;
-use self::space::SegmentPreallocationDecision;
+use self::space::Preallocation;
 use super::ballast;
 use super::batch::LogBatch;
 use super::draft::ZeroFillProgress;
 use super::encoder::END_BYTES;
 use super::error::{LogError, SubmitError, WriteFailure};
 use super::files::{SegmentFileJob, SegmentFileWorker};
-use super::index::{GroupEntryIndex, LiveEntryCountUpdater};
-use super::latency::RecentWriteLatencies;
+use super::index::{GroupEntryIndex, LiveCounts};
+use super::latency::RecentLatencies;
 use super::record::{Position, SaltedPosition, record_bytes};
 use super::segment::{OpenSegment, SegmentDescriptor, Segments};
 use super::state::STATE_BYTES;
@@ -80,14 +80,14 @@ enum FileWorkerState {
     /// The file worker can accept a job.
     Idle(Box<SegmentFileWorker>),
     /// The file worker is executing a job, and returns on this channel with the result.
-    Busy(oneshot::Receiver<FinishedFileJob>, SegmentCreationStatus),
+    Busy(oneshot::Receiver<FinishedFileJob>, SegmentCreation),
     /// The file worker is unavailable, because a failure has closed the log.
     Gone,
 }
 
 /// Whether the file worker's current job includes creating a segment.
 #[derive(Debug)]
-enum SegmentCreationStatus {
+enum SegmentCreation {
     Nothing,
     /// The job creates a segment, or zero-fills a part of it. The value is the existing spare if
     /// that is too small; the new segment is then created in one step and replaces it.
@@ -161,9 +161,9 @@ pub(super) struct WriteQueue {
     timing: Option<WriteTiming>,
     done: VecDeque<WriteCompletion>,
     last_ticket: LogWriteId,
-    latency: RecentWriteLatencies,
+    latency: RecentLatencies,
     /// The durations of whole writes, including the handoff to the worker thread and back.
-    writes: RecentWriteLatencies,
+    writes: RecentLatencies,
 }
 
 impl std::fmt::Debug for WriteQueue {
@@ -222,8 +222,8 @@ impl WriteQueue {
             done: VecDeque::new(),
             last_ticket: LogWriteId(0),
             settled: LogWriteId(0),
-            latency: RecentWriteLatencies::default(),
-            writes: RecentWriteLatencies::default(),
+            latency: RecentLatencies::default(),
+            writes: RecentLatencies::default(),
         }
     }
 
@@ -351,7 +351,7 @@ impl WriteQueue {
             Poll::Pending => return false,
             Poll::Ready(answer) => answer,
         };
-        let asked = std::mem::replace(asked, SegmentCreationStatus::Nothing);
+        let asked = std::mem::replace(asked, SegmentCreation::Nothing);
         match answer {
             Some((files, Ok(created))) => {
                 self.short_of_files = files.is_short_of_files();
@@ -378,10 +378,10 @@ impl WriteQueue {
 
     /// Processes the result of a file worker job: a new segment becomes the spare, and a failed
     /// creation schedules a retry.
-    fn take_spare(&mut self, created: Option<OpenSegment>, asked: SegmentCreationStatus) {
+    fn take_spare(&mut self, created: Option<OpenSegment>, asked: SegmentCreation) {
         // A job that was not asked for a segment must not count as a failed creation, even if the
         // log has used up the spare in the meantime.
-        let SegmentCreationStatus::Segment(outgrown) = asked else { return };
+        let SegmentCreation::Segment(outgrown) = asked else { return };
         if self.draft.is_some() {
             self.activity.filled_at = self.clock.now();
             return;
@@ -493,7 +493,7 @@ impl WriteQueue {
         }
         let Some(group) = groups.get_mut(&batch.group) else { return };
         for entry in &batch.entries {
-            let sink = &mut LiveEntryCountUpdater { segments: &mut self.segments, batch: ticket.0 };
+            let sink = &mut LiveCounts { segments: &mut self.segments, batch: ticket.0 };
             group.place(entry.index, entry.term, self.tail.at, sink);
             self.advance(record_bytes(entry.data.len() as u64));
         }
@@ -518,17 +518,15 @@ impl WriteQueue {
         let is_gentle = self.keep_gentle_part(&mut remove);
         let due = self.spare_retry.is_none_or(|retry| self.clock.now() >= retry);
         let next = self.next_segment(&remove, groups);
-        if next == SegmentPreallocationDecision::IsThere {
+        if next == Preallocation::IsThere {
             (self.wanted, self.spare_retry) = (0, self.spare_retry.filter(|_| !due));
         }
         let create = match next {
-            SegmentPreallocationDecision::Continue(draft) => self.next_step(draft),
-            SegmentPreallocationDecision::Make(bytes) if due || !remove.is_empty() => {
+            Preallocation::Continue(draft) => self.next_step(draft),
+            Preallocation::Make(bytes) if due || !remove.is_empty() => {
                 self.next_step(ZeroFillProgress { bytes, filled_bytes: 0 })
             }
-            SegmentPreallocationDecision::Make(_)
-            | SegmentPreallocationDecision::IsThere
-            | SegmentPreallocationDecision::IsTooMuch => None,
+            Preallocation::Make(_) | Preallocation::IsThere | Preallocation::IsTooMuch => None,
         };
         let ballast = self.ballast_needs();
         if remove.is_empty() && create.is_none() && ballast.is_none() {
@@ -548,15 +546,15 @@ impl WriteQueue {
             if self.draft.is_none() {
                 self.wanted = 0;
             }
-            SegmentCreationStatus::Segment(self.spare.take())
+            SegmentCreation::Segment(self.spare.take())
         } else {
-            SegmentCreationStatus::Nothing
+            SegmentCreation::Nothing
         };
         let replaces = match &asked {
-            SegmentCreationStatus::Segment(outgrown) => {
+            SegmentCreation::Segment(outgrown) => {
                 outgrown.as_ref().map(|outgrown| outgrown.name.id)
             }
-            SegmentCreationStatus::Nothing => None,
+            SegmentCreation::Nothing => None,
         };
         let seal = std::mem::take(&mut self.seals);
         let revision = SegmentFileJob { seal, remove, is_gentle, create, replaces, ballast };

@@ -12,7 +12,7 @@ use super::record::{HEADER_BYTES, Header, RecordKind, SaltedPosition};
 use super::segment;
 use crate::exact::read_exact;
 use crate::id::{GroupId, Index, Term};
-use crate::planted::{self, Planted};
+use crate::planted::{self, PlantedBug};
 
 /// Records that are at most this far apart are fetched with one read, which includes the gap.
 const GAP_BYTES: u32 = 4096;
@@ -100,7 +100,7 @@ impl PreparedLogRead {
         let expected = header.kind == RecordKind::Entry
             && (header.group, header.index, header.term) == (self.group, wanted.index, wanted.term)
             && header.data_crc == crc32c::crc32c(&data);
-        let expected = expected || planted::is(Planted::TornTailAccepted);
+        let expected = expected || planted::is(PlantedBug::TornTailAccepted);
         let (index, term) = (wanted.index, wanted.term);
         expected.then_some(LogEntry { index, term, kind: header.entry_kind, data })
     }

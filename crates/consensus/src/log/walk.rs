@@ -3,7 +3,7 @@
 
 use super::record::{ALIGN, HEADER_BYTES, Header, Position, RecordKind, SaltedPosition};
 use super::state::GroupMetadata;
-use crate::planted::{self, Planted};
+use crate::planted::{self, PlantedBug};
 
 /// The smallest unit in which a disk persists or loses the parts of a write.
 pub(super) const BLOCK_BYTES: u32 = 512;
@@ -64,7 +64,7 @@ impl SegmentScan {
             records.push(record);
             place.at.offset = next;
         }
-        if planted::is(Planted::TornTailAccepted)
+        if planted::is(PlantedBug::TornTailAccepted)
             && let Some(header) = broken.filter(|header| is_torn_entry(bytes, place, header))
             && let Some(next) = header.end(place.at.offset)
         {

@@ -29,7 +29,7 @@ pub struct Connection {
     stream: Box<dyn Stream>,
     beat_every: Duration,
     /// The keepalive state; `None` while keepalives are suspended.
-    beat: Option<KeepaliveTimer>,
+    keepalive: Option<KeepaliveTimer>,
     waiting: VecDeque<Bytes>,
     sending: Outbox,
     buffer: BytesMut,
@@ -66,7 +66,7 @@ impl Connection {
             env: env.clone(),
             stream,
             beat_every,
-            beat: Some(KeepaliveTimer::new(env, beat_every)),
+            keepalive: Some(KeepaliveTimer::new(env, beat_every)),
             waiting: VecDeque::new(),
             sending: Outbox::default(),
             buffer: BytesMut::new(),
@@ -98,12 +98,12 @@ impl Connection {
 
     /// Suspends keepalives: none become due, and a silent peer causes no timeout.
     pub fn rest(&mut self) {
-        self.beat = None;
+        self.keepalive = None;
     }
 
     /// Resumes keepalives.
     pub fn wake(&mut self) {
-        self.beat = Some(KeepaliveTimer::new(&self.env, self.beat_every));
+        self.keepalive = Some(KeepaliveTimer::new(&self.env, self.beat_every));
     }
 
     /// Returns the next complete message, if any. The message is a list of buffers, because copying
@@ -143,7 +143,7 @@ impl Connection {
                 ));
             }
             self.turn_bytes += read;
-            self.beat.iter_mut().for_each(KeepaliveTimer::heard);
+            self.keepalive.iter_mut().for_each(KeepaliveTimer::heard);
         }
     }
 
@@ -152,13 +152,13 @@ impl Connection {
     /// # Errors
     /// The other end has been silent for too long.
     pub fn is_beat_due(&mut self, cx: &mut Context<'_>) -> io::Result<bool> {
-        let Some(beat) = &mut self.beat else { return Ok(false) };
+        let Some(keepalive) = &mut self.keepalive else { return Ok(false) };
         if !self.is_listening {
             // The caller is not reading at the moment, so do not count this time against the peer.
-            beat.heard();
+            keepalive.heard();
         }
         let mut is_due = false;
-        while beat.poll(cx, &|| 1)?.is_ready() {
+        while keepalive.poll(cx, &|| 1)?.is_ready() {
             is_due = true;
         }
         Ok(is_due && self.waiting.is_empty() && self.sending.bytes() == 0)
@@ -180,7 +180,7 @@ impl Connection {
             }
             self.sending.advance(written);
             self.turn_bytes += written;
-            self.beat.iter_mut().for_each(KeepaliveTimer::spoke);
+            self.keepalive.iter_mut().for_each(KeepaliveTimer::spoke);
         }
         // Flush, because a TLS stream may still buffer bytes that it has accepted.
         Ok(Pin::new(&mut self.stream).poll_flush(cx)?.is_ready())

@@ -4,7 +4,7 @@ use std::io;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_env::cipher::Shown;
+use quorate_env::cipher::CredentialKind;
 use quorate_env::mux::PEER_MAGIC;
 use quorate_env::{Env, Stream, timeout};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -239,7 +239,7 @@ fn answer(
 struct HelloResponse {
     welcome: Bytes,
     /// The kind of TLS credential that the acceptor will present, if it offers encryption.
-    offer: Option<Shown>,
+    offer: Option<CredentialKind>,
     /// The acceptor's authentication proof; empty if it offers encryption.
     proof: Bytes,
 }

@@ -9,7 +9,7 @@
 use std::io;
 
 use quorate_env::Stream;
-use quorate_env::cipher::{Encrypted, Shown};
+use quorate_env::cipher::{CredentialKind, EncryptedStream};
 
 use super::Secret;
 use super::dial::{DialError, put_message, take_message};
@@ -30,12 +30,12 @@ fn no_cipher() -> io::Error {
 pub(super) async fn dialled(
     secret: &Secret,
     stream: Box<dyn Stream>,
-    shown: Shown,
+    shown: CredentialKind,
     [hello, welcome]: HandshakeTranscript<'_>,
 ) -> Result<Box<dyn Stream>, DialError> {
     let handshake = async {
         let cipher = secret.cipher().ok_or_else(no_cipher)?;
-        let Encrypted { mut stream, binding } = cipher.dialled(stream, shown).await?;
+        let EncryptedStream { mut stream, binding } = cipher.dialled(stream, shown).await?;
         let covered = [hello, welcome, &binding];
         put_message(&mut stream, &secret.prove(ENCRYPTED_DIALLER, &covered)).await?;
         let proof = take_message(&mut stream).await?;
@@ -63,7 +63,7 @@ pub(super) async fn accepted(
     [hello, welcome]: HandshakeTranscript<'_>,
 ) -> io::Result<Option<Box<dyn Stream>>> {
     let cipher = secret.cipher().ok_or_else(no_cipher)?;
-    let Encrypted { mut stream, binding } = cipher.accepted(stream).await?;
+    let EncryptedStream { mut stream, binding } = cipher.accepted(stream).await?;
     let covered = [hello, welcome, &binding];
     let proof = take_message(&mut stream).await?;
     if !secret.verify(ENCRYPTED_DIALLER, &covered, &proof) {

@@ -10,7 +10,7 @@ use std::task::{Context, Poll, Waker};
 use bytes::Bytes;
 
 use super::{FrameKind, LinkKind};
-use crate::{NodeId, ReplicaResourceShare};
+use crate::{NodeId, ResourceShare};
 
 /// Connections are not read while more than this many bytes are queued.
 const WAITING_BYTES_MAX: usize = 64 * 1024 * 1024;
@@ -56,7 +56,7 @@ struct InboxState {
     /// connection's number.
     newest: BTreeMap<(NodeId, LinkKind), (u64, u64)>,
     connections: u64,
-    share: ReplicaResourceShare,
+    share: ResourceShare,
     bytes_max: usize,
     snapshot_bytes_max: usize,
 }
@@ -75,7 +75,7 @@ pub struct Inbox(Rc<RefCell<InboxState>>);
 
 impl Default for Inbox {
     fn default() -> Self {
-        Self::new(ReplicaResourceShare::WHOLE)
+        Self::new(ResourceShare::WHOLE)
     }
 }
 
@@ -87,21 +87,21 @@ impl std::fmt::Debug for Inbox {
 
 impl Inbox {
     /// Creates an empty inbox for a member with this `share` of the node's limits.
-    pub fn new(share: ReplicaResourceShare) -> Self {
+    pub fn new(share: ResourceShare) -> Self {
         let inbox = Self(Rc::default());
         inbox.keep_to(share);
         inbox
     }
 
     /// Resizes the inbox's limits to a new `share` of the node's limits.
-    pub fn keep_to(&self, share: ReplicaResourceShare) {
+    pub fn keep_to(&self, share: ResourceShare) {
         let mut state = self.0.borrow_mut();
         (state.share, state.bytes_max) = (share, share.of(WAITING_BYTES_MAX));
         state.snapshot_bytes_max = share.of(SNAPSHOT_BYTES_MAX);
         state.wake_writers();
     }
 
-    pub(super) fn share(&self) -> ReplicaResourceShare {
+    pub(super) fn share(&self) -> ResourceShare {
         self.0.borrow().share
     }
 
@@ -139,9 +139,9 @@ impl Inbox {
     }
 
     /// Ready when the inbox has space for more frames from a connection with this kind of traffic.
-    pub(super) fn poll_space(&self, freight: TrafficKind, cx: &mut Context<'_>) -> Poll<()> {
+    pub(super) fn poll_space(&self, traffic_kind: TrafficKind, cx: &mut Context<'_>) -> Poll<()> {
         let mut state = self.0.borrow_mut();
-        let snapshots = freight == TrafficKind::Snapshots;
+        let snapshots = traffic_kind == TrafficKind::Snapshots;
         if state.bytes <= state.bytes_max
             && !(snapshots && state.snapshot_bytes > state.snapshot_bytes_max)
         {
@@ -204,7 +204,7 @@ mod tests {
     fn pieces_of_a_snapshot_count_until_they_are_settled_and_keep_nobody_else_waiting() {
         let inbox = Inbox::default();
         let mut cx = Context::from_waker(Waker::noop());
-        let mut is_open = |freight| inbox.poll_space(freight, &mut cx).is_ready();
+        let mut is_open = |traffic_kind| inbox.poll_space(traffic_kind, &mut cx).is_ready();
         inbox.push(frame(FrameKind::Snapshot, SNAPSHOT_BYTES_MAX + 1));
         assert!(inbox.pop().is_some());
         assert!(!is_open(TrafficKind::Snapshots), "taken, but not written yet");

@@ -49,10 +49,10 @@ pub async fn accept(
         shaken.inspect_err(|error| tracing::debug!(%addr, %error, "handshake failed")).ok()??;
     match hello.purpose {
         ConnectionPurpose::Control | ConnectionPurpose::Bulk => {
-            let beat = KeepaliveTimer::new(env, beat_every);
+            let keepalive = KeepaliveTimer::new(env, beat_every);
             let _speaking = ConnectedPeerGuard::of(admission, &hello.info);
             let _old_link = secret.passwords().filter(|_| is_old).map(Passwords::hold_old_link);
-            if let Err(error) = read_frames(admission, inbox, &hello, beat, stream).await {
+            if let Err(error) = read_frames(admission, inbox, &hello, keepalive, stream).await {
                 tracing::debug!(from = hello.info.node.0, %error, "peer connection ended");
             }
         }
@@ -185,7 +185,7 @@ pub(super) async fn read_frames(
     admission: &dyn PeerAdmissionPolicy,
     inbox: &Inbox,
     hello: &Hello,
-    beat: KeepaliveTimer,
+    keepalive: KeepaliveTimer,
     stream: Box<dyn Stream>,
 ) -> io::Result<()> {
     let from = hello.info.node;
@@ -194,17 +194,24 @@ pub(super) async fn read_frames(
     let source = inbox.connect(from, hello.info.run, link);
     let buffer = BytesMut::with_capacity(READ_BYTES);
     let unsent = Vec::new();
-    let (freight, frame_bytes, turn_bytes) = (TrafficKind::Messages, 0, 0);
+    let (traffic_kind, frame_bytes, turn_bytes) = (TrafficKind::Messages, 0, 0);
     let mut deframer = Deframer::default();
-    let mut incoming =
-        IncomingConnection { stream, buffer, frame_bytes, turn_bytes, freight, beat, unsent };
+    let mut incoming = IncomingConnection {
+        stream,
+        buffer,
+        frame_bytes,
+        turn_bytes,
+        traffic_kind,
+        keepalive,
+        unsent,
+    };
     loop {
         loop {
             match deframer.take(&mut incoming.buffer) {
                 Ok(Some((kind, payload))) => {
                     incoming.frame_bytes = payload.len();
                     if kind == FrameKind::Snapshot {
-                        incoming.freight = TrafficKind::Snapshots;
+                        incoming.traffic_kind = TrafficKind::Snapshots;
                     }
                     inbox.push(PeerEvent::Frame { from, kind, payload });
                 }
@@ -212,7 +219,7 @@ pub(super) async fn read_frames(
                 Err(error) => return Err(io::Error::new(io::ErrorKind::InvalidData, error)),
             }
         }
-        incoming.beat.told(deframer.stretch);
+        incoming.keepalive.told(deframer.stretch);
         if poll_fn(|cx| incoming.poll(inbox, &|| admission.stretch(from), cx)).await? == 0 {
             return Ok(());
         }
@@ -253,8 +260,8 @@ struct IncomingConnection {
     frame_bytes: usize,
     /// The bytes read since this connection last yielded to other tasks.
     turn_bytes: usize,
-    freight: TrafficKind,
-    beat: KeepaliveTimer,
+    traffic_kind: TrafficKind,
+    keepalive: KeepaliveTimer,
     unsent: Vec<u8>,
 }
 
@@ -266,18 +273,18 @@ impl IncomingConnection {
         stretch: &dyn Fn() -> u32,
         cx: &mut Context<'_>,
     ) -> Poll<io::Result<usize>> {
-        if inbox.poll_space(self.freight, cx).is_pending() {
+        if inbox.poll_space(self.traffic_kind, cx).is_pending() {
             // The inbox is full and reading is paused, so do not count this time against the peer.
-            self.beat.heard();
+            self.keepalive.heard();
         } else if self.turn_bytes >= TURN_BYTES_MAX {
-            self.beat.wake_later(cx);
+            self.keepalive.wake_later(cx);
         } else if let Poll::Ready(read) = self.poll_read(cx)? {
-            self.beat.heard();
+            self.keepalive.heard();
             self.turn_bytes += read;
             return Poll::Ready(Ok(read));
         }
         self.turn_bytes = 0;
-        while let Poll::Ready(due) = self.beat.poll(cx, stretch) {
+        while let Poll::Ready(due) = self.keepalive.poll(cx, stretch) {
             let news = due?;
             // An unsent earlier keepalive is enough, unless there is a new multiplier to announce.
             if self.unsent.is_empty() || news.is_some() {

@@ -22,7 +22,7 @@ use super::{
     ConnectionPurpose, FrameKind, HandshakeAcceptance, Hello, Inbox, LinkKind, PeerAdmissionPolicy,
     PeerEvent, Secret,
 };
-use crate::{NodeId, ReplicaResourceShare};
+use crate::{NodeId, ResourceShare};
 
 /// The most bytes that may be queued on one link. Further frames are dropped, and only Raft
 /// messages are sent again.
@@ -49,7 +49,7 @@ pub(super) struct LinkContext {
 }
 
 /// A connection to one member for one kind of traffic, opened again whenever it breaks.
-pub(super) struct ReconnectingPeerLink {
+pub(super) struct PeerLink {
     to: LinkTarget,
     queue: RefCell<Outbox>,
     /// The queue limit for Raft messages, which Raft retries. Other frames are not retried, so they
@@ -60,8 +60,8 @@ pub(super) struct ReconnectingPeerLink {
     waker: RefCell<Option<Waker>>,
 }
 
-impl ReconnectingPeerLink {
-    pub(super) fn new(to: LinkTarget, share: ReplicaResourceShare) -> Rc<Self> {
+impl PeerLink {
+    pub(super) fn new(to: LinkTarget, share: ResourceShare) -> Rc<Self> {
         Rc::new(Self {
             to,
             queue: RefCell::default(),
@@ -72,7 +72,7 @@ impl ReconnectingPeerLink {
         })
     }
 
-    pub(super) fn keep_to(&self, share: ReplicaResourceShare) {
+    pub(super) fn keep_to(&self, share: ResourceShare) {
         self.raft_bytes_max.set(share.of(QUEUE_BYTES_MAX));
     }
 
@@ -119,7 +119,7 @@ impl ReconnectingPeerLink {
 }
 
 /// Connects to the link's member and sends frames, and reconnects until the link is closed.
-pub(super) async fn run(link: Rc<ReconnectingPeerLink>, parts: LinkContext) {
+pub(super) async fn run(link: Rc<PeerLink>, parts: LinkContext) {
     let mut backoff = BACKOFF_MIN;
     let mut last_error = String::new();
     let mut down_since = parts.env.clock.now();
@@ -131,9 +131,9 @@ pub(super) async fn run(link: Rc<ReconnectingPeerLink>, parts: LinkContext) {
                 last_error.clear();
                 link.up.set(true);
                 parts.inbox.push(PeerEvent::Up(link.to.node, link.to.link_kind));
-                let beat = KeepaliveTimer::new(&parts.env, parts.beat_every);
+                let keepalive = KeepaliveTimer::new(&parts.env, parts.beat_every);
                 let stretch = || parts.admission.stretch(link.to.node);
-                let ended = pump(&link, stream, beat, &stretch).await;
+                let ended = pump(&link, stream, keepalive, &stretch).await;
                 link.up.set(false);
                 down_since = parts.env.clock.now();
                 // Free the queued frames, because they will never reach the peer.
@@ -168,10 +168,7 @@ pub(super) async fn run(link: Rc<ReconnectingPeerLink>, parts: LinkContext) {
     }
 }
 
-async fn dial_once(
-    link: &ReconnectingPeerLink,
-    parts: &LinkContext,
-) -> Result<Box<dyn Stream>, DialError> {
+async fn dial_once(link: &PeerLink, parts: &LinkContext) -> Result<Box<dyn Stream>, DialError> {
     let purpose = match link.to.link_kind {
         LinkKind::Control => ConnectionPurpose::Control,
         LinkKind::Bulk => ConnectionPurpose::Bulk,
@@ -205,19 +202,19 @@ async fn dial_once(
 /// Sends queued frames until the connection breaks, and coalesces them into as few writes as
 /// possible.
 pub(super) async fn pump(
-    link: &ReconnectingPeerLink,
+    link: &PeerLink,
     stream: Box<dyn Stream>,
-    beat: KeepaliveTimer,
+    keepalive: KeepaliveTimer,
     stretch: &dyn Fn() -> u32,
 ) -> io::Result<()> {
     let (beats, deframer, sending) = Default::default();
-    let mut pump = OutgoingConnection { stream, beat, beats, deframer, sending };
+    let mut pump = OutgoingConnection { stream, keepalive, beats, deframer, sending };
     poll_fn(|cx| {
         if link.closed.get() {
             return Poll::Ready(Ok(()));
         }
         pump.listen(cx)?;
-        while let Poll::Ready(due) = pump.beat.poll(cx, stretch) {
+        while let Poll::Ready(due) = pump.keepalive.poll(cx, stretch) {
             let (news, mut queue) = (due?, link.queue.borrow_mut());
             if news.is_some() || (pump.is_idle() && queue.bytes() == 0) {
                 queue.push_beat(news);
@@ -239,7 +236,7 @@ pub(super) async fn pump(
 /// An established outgoing connection.
 struct OutgoingConnection {
     stream: Box<dyn Stream>,
-    beat: KeepaliveTimer,
+    keepalive: KeepaliveTimer,
     /// The received bytes of an incomplete keepalive frame from the acceptor.
     beats: BytesMut,
     deframer: Deframer,
@@ -268,8 +265,8 @@ impl OutgoingConnection {
                 let text = "the peer that accepted the connection sent unexpected data";
                 return Err(io::Error::new(io::ErrorKind::InvalidData, text));
             }
-            self.beat.heard();
-            self.beat.told(self.deframer.stretch);
+            self.keepalive.heard();
+            self.keepalive.told(self.deframer.stretch);
         }
     }
 
@@ -279,7 +276,7 @@ impl OutgoingConnection {
         while !self.is_idle() {
             *turn_bytes -= self.sending.check(*turn_bytes);
             if *turn_bytes == 0 {
-                self.beat.wake_later(cx);
+                self.keepalive.wake_later(cx);
                 return Ok(false);
             }
             let rest = self.sending.chunk();
@@ -293,7 +290,7 @@ impl OutgoingConnection {
                 Poll::Ready(Err(error)) => return Err(error),
                 Poll::Pending => return Ok(false),
             }
-            self.beat.spoke();
+            self.keepalive.spoke();
         }
         // Flush, because a TLS stream may still buffer bytes that it has accepted.
         Ok(Pin::new(&mut self.stream).poll_flush(cx)?.is_ready())

@@ -16,7 +16,7 @@
 //! acceptor thus never gives a stranger a proof against which to test guesses.
 
 use quorate_env::Env;
-use quorate_env::cipher::Shown;
+use quorate_env::cipher::CredentialKind;
 
 use super::Secret;
 use crate::codec::{DecodeError, WireReader};
@@ -30,7 +30,8 @@ const MAC: usize = 25;
 const LABEL: &[u8] = b"quorate offer 1";
 const PAD_LABEL: &[u8] = b"quorate mask 1";
 
-const SHOWN: [(u8, Shown); 2] = [(1, Shown::Key), (2, Shown::Certificate)];
+const SHOWN: [(u8, CredentialKind); 2] =
+    [(1, CredentialKind::Key), (2, CredentialKind::Certificate)];
 /// The tag of an announced key, in the position of [`SHOWN`].
 const KEY: u8 = 3;
 
@@ -96,7 +97,7 @@ impl Nonce {
 
     /// Returns the kind of TLS credential that the sender will present, if the nonce contains an
     /// encryption offer whose MAC is valid for `secret` and `answered`.
-    pub(super) fn offer(&self, secret: &Secret, answered: &[u8]) -> Option<Shown> {
+    pub(super) fn offer(&self, secret: &Secret, answered: &[u8]) -> Option<CredentialKind> {
         secret.cipher()?;
         let signed = self.signed_tag(secret, answered)?;
         SHOWN.iter().find(|(tag, _)| *tag == signed).map(|(_, shown)| *shown)
@@ -121,31 +122,31 @@ impl Nonce {
 pub(super) mod tests {
     use std::sync::Arc;
 
-    use quorate_env::cipher::{Cipher, Encrypting};
+    use quorate_env::cipher::{Cipher, HandshakeFuture};
     use quorate_env::net::Stream;
 
     use super::*;
 
     /// A cipher for tests that only look at offers.
-    pub(in crate::peers) struct NoCipher(pub(in crate::peers) Shown);
+    pub(in crate::peers) struct NoCipher(pub(in crate::peers) CredentialKind);
 
     impl Cipher for NoCipher {
-        fn shows(&self) -> Shown {
+        fn shows(&self) -> CredentialKind {
             self.0
         }
         fn is_required(&self) -> bool {
             false
         }
-        fn dialled(&self, _: Box<dyn Stream>, _: Shown) -> Encrypting {
+        fn dialled(&self, _: Box<dyn Stream>, _: CredentialKind) -> HandshakeFuture {
             Box::pin(std::future::pending())
         }
-        fn accepted(&self, _: Box<dyn Stream>) -> Encrypting {
+        fn accepted(&self, _: Box<dyn Stream>) -> HandshakeFuture {
             Box::pin(std::future::pending())
         }
     }
 
     fn secret(text: &[u8]) -> Secret {
-        Secret::new(text).encrypted_by(Arc::new(NoCipher(Shown::Certificate)))
+        Secret::new(text).encrypted_by(Arc::new(NoCipher(CredentialKind::Certificate)))
     }
 
     #[test]
@@ -153,7 +154,7 @@ pub(super) mod tests {
         let (ours, nonce) = (secret(b"s3cret"), Nonce::of(7, [1, 2, 3, 4]));
         let hello = nonce.offering(&ours, b"");
         assert_eq!(hello.run(), 7);
-        assert_eq!(hello.offer(&ours, b""), Some(Shown::Certificate));
+        assert_eq!(hello.offer(&ours, b""), Some(CredentialKind::Certificate));
         assert_eq!(hello.offer(&ours, b"an answer"), None, "our own HELLO was reflected");
         assert_eq!(hello.offer(&secret(b"other"), b""), None);
         assert_eq!(hello.offer(&Secret::new(b"s3cret"), b""), None, "a node that can't encrypt");

@@ -9,7 +9,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_env::cipher::{Cipher, Encrypted, Encrypting, Shown};
+use quorate_env::cipher::{Cipher, CredentialKind, EncryptedStream, HandshakeFuture};
 use quorate_env::local::{Host, Network};
 use quorate_env::mux::PEER_MAGIC;
 use quorate_env::real::{Executor, env};
@@ -26,23 +26,23 @@ struct StubCipher {
 }
 
 impl StubCipher {
-    fn encrypted(&self, stream: Box<dyn Stream>) -> Encrypting {
+    fn encrypted(&self, stream: Box<dyn Stream>) -> HandshakeFuture {
         let binding = [self.connection; 32];
-        Box::pin(std::future::ready(Ok(Encrypted { stream, binding })))
+        Box::pin(std::future::ready(Ok(EncryptedStream { stream, binding })))
     }
 }
 
 impl Cipher for StubCipher {
-    fn shows(&self) -> Shown {
-        Shown::Key
+    fn shows(&self) -> CredentialKind {
+        CredentialKind::Key
     }
     fn is_required(&self) -> bool {
         self.is_required
     }
-    fn dialled(&self, stream: Box<dyn Stream>, _: Shown) -> Encrypting {
+    fn dialled(&self, stream: Box<dyn Stream>, _: CredentialKind) -> HandshakeFuture {
         self.encrypted(stream)
     }
-    fn accepted(&self, stream: Box<dyn Stream>) -> Encrypting {
+    fn accepted(&self, stream: Box<dyn Stream>) -> HandshakeFuture {
         self.encrypted(stream)
     }
 }
@@ -124,10 +124,11 @@ fn meet_with(
         let (host, near) = (network.host("acceptor"), in_network(&env, network.host("acceptor")));
         env.tasks.spawn(Box::pin(async move {
             let mut listener = host.listen("acceptor:1").unwrap();
-            let beat = Duration::from_secs(9);
+            let keepalive = Duration::from_secs(9);
             // A dialler with several credentials connects once for each.
             while let Ok(stream) = poll_fn(|cx| listener.poll_accept(cx)).await {
-                accept(&near, &acceptor, &AdmitAllPeers, &Inbox::default(), beat, stream).await;
+                accept(&near, &acceptor, &AdmitAllPeers, &Inbox::default(), keepalive, stream)
+                    .await;
             }
         }));
         if let Some(change) = change {
@@ -247,9 +248,10 @@ fn a_frame_that_arrives_on_a_replaced_connection_does_not_follow_those_of_the_ne
         let (near, theirs) = (in_network(&env, network.host("acceptor")), inbox.clone());
         env.tasks.spawn(Box::pin(async move {
             while let Ok(stream) = poll_fn(|cx| listener.poll_accept(cx)).await {
-                let (env, inbox, beat) = (near.clone(), theirs.clone(), Duration::from_secs(9));
+                let (env, inbox, keepalive) =
+                    (near.clone(), theirs.clone(), Duration::from_secs(9));
                 near.tasks.spawn(Box::pin(async move {
-                    accept(&env, &plain(), &AdmitAllPeers, &inbox, beat, stream).await;
+                    accept(&env, &plain(), &AdmitAllPeers, &inbox, keepalive, stream).await;
                 }));
             }
         }));

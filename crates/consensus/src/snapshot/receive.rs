@@ -1,6 +1,6 @@
 //! Receives the pieces of a snapshot in order, for one transfer at a time.
 
-use super::SnapshotTransferPiece;
+use super::TransferPiece;
 use crate::{Index, NodeId, Term};
 
 /// Describes a snapshot transfer whose last piece has arrived.
@@ -25,7 +25,7 @@ pub trait SnapshotPieceSink {
     ///
     /// # Errors
     /// The sink could not store the piece, which aborts the transfer.
-    fn take(&mut self, piece: &SnapshotTransferPiece) -> Result<(), Self::Error>;
+    fn take(&mut self, piece: &TransferPiece) -> Result<(), Self::Error>;
 }
 
 /// Identifies the piece that the receiver expects next.
@@ -59,10 +59,10 @@ impl<S: SnapshotPieceSink> Receiver<S> {
     pub fn take(
         &mut self,
         from: NodeId,
-        piece: &SnapshotTransferPiece,
+        piece: &TransferPiece,
         open: impl FnOnce() -> Result<S, S::Error>,
     ) -> Result<Option<(CompletedTransfer, S)>, S::Error> {
-        let SnapshotTransferPiece { term, index, transfer, offset, .. } = *piece;
+        let TransferPiece { term, index, transfer, offset, .. } = *piece;
         let this = ExpectedPiece { from, transfer, offset };
         if offset == 0 {
             // Drop the old sink first, because the new sink may need its space and file names.
@@ -102,7 +102,7 @@ mod tests {
     impl SnapshotPieceSink for Vec<u8> {
         type Error = ();
 
-        fn take(&mut self, piece: &SnapshotTransferPiece) -> Result<(), ()> {
+        fn take(&mut self, piece: &TransferPiece) -> Result<(), ()> {
             self.extend(&piece.bytes);
             if piece.bytes.starts_with(b"!") { Err(()) } else { Ok(()) }
         }
@@ -114,15 +114,8 @@ mod tests {
         let mut receiver = Receiver::<Vec<u8>>::default();
         let take = |&(transfer, offset, text): &(u64, u64, &'static str)| {
             let (group, term, index, bytes) = (GroupId(1), Term(1), Index(1), text.into());
-            let piece = SnapshotTransferPiece {
-                group,
-                term,
-                index,
-                transfer,
-                offset,
-                total_bytes: 3,
-                bytes,
-            };
+            let piece =
+                TransferPiece { group, term, index, transfer, offset, total_bytes: 3, bytes };
             receiver.take(NodeId(1), &piece, || Ok(Vec::new())).transpose()
         };
         let text = |(_, bytes)| String::from_utf8(bytes).unwrap();

@@ -13,7 +13,7 @@ pub const PIECE_BYTES: usize = 256 * 1024;
 /// A part of a snapshot file in transit. The network frame has a checksum, and the file's own
 /// checksums protect the data end to end, from the sender's disk to the receiver's.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct SnapshotTransferPiece {
+pub struct TransferPiece {
     /// The Raft group to which the snapshot belongs.
     pub group: GroupId,
     /// The sender's term.
@@ -31,7 +31,7 @@ pub struct SnapshotTransferPiece {
     pub bytes: Bytes,
 }
 
-impl SnapshotTransferPiece {
+impl TransferPiece {
     /// Appends the encoded piece to `out`.
     pub fn encode(&self, out: &mut Vec<u8>) {
         for number in
@@ -42,7 +42,7 @@ impl SnapshotTransferPiece {
         put_bytes(out, &self.bytes);
     }
 
-    /// Reads what [`SnapshotTransferPiece::encode`] wrote.
+    /// Reads what [`TransferPiece::encode`] wrote.
     ///
     /// # Errors
     /// The bytes are not a valid encoding of a piece.

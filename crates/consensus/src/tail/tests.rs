@@ -3,7 +3,7 @@
 use raft::{GetEntriesContext, Storage};
 
 use super::*;
-use crate::log::tests::world::{GROUP, World, write};
+use crate::log::tests::world::{Fixture, GROUP, write};
 use crate::log::{LogBatch, LogEntry};
 
 const ENTRY_BYTES: usize = 1000;
@@ -30,7 +30,7 @@ fn batch(indexes: std::ops::RangeInclusive<u64>, change_at: u64) -> LogBatch {
 /// Returns a storage with an empty cache. Its log contains the entries 1 to `LAST`, with a
 /// membership change at `change_at`.
 fn tail(change_at: u64) -> CachedRaftStorage {
-    let (mut log, _) = World::new().open().unwrap();
+    let (mut log, _) = Fixture::new().open().unwrap();
     for first in (1..=LAST).step_by(2) {
         write(&mut log, batch(first..=first + 1, change_at));
     }

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_api::audit::{Audit, Outcome, Record, Subject};
+use quorate_api::audit::{Audit, Category, Outcome, Record};
 use quorate_api::{AdminReply, AdminRequest, Api as _, Error, Event, EventPlace};
 use quorate_env::Clock;
 use quorate_node::Node;
@@ -45,6 +45,6 @@ fn record(event: &Event) -> Record {
         0 => event.text.clone(),
         index => format!("entry {index}: {}", event.text),
     };
-    let subject = if event.kind.is_flush() { Subject::Flush } else { Subject::Members };
+    let subject = if event.kind.is_flush() { Category::Flush } else { Category::Members };
     Record::new(subject, event.kind.as_str()).on(member).with(detail)
 }

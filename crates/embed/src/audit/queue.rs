@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use quorate_api::audit::{AuditStats, Subject};
+use quorate_api::audit::{AuditStats, Category};
 use quorate_env::Mono;
 
 /// The queue size at which records of data writes are dropped.
@@ -56,18 +56,18 @@ pub(super) struct Queue {
 impl Queue {
     /// Calls `write` to append a line, or drops the line if `subject` is over its size or rate
     /// limit.
-    pub(super) fn push(&mut self, subject: Subject, now: Mono, write: impl FnOnce(&mut Vec<u8>)) {
+    pub(super) fn push(&mut self, subject: Category, now: Mono, write: impl FnOnce(&mut Vec<u8>)) {
         let level = self.lines.len();
         let fits = match subject {
-            Subject::Write => level < WRITES_BYTES_MAX,
-            Subject::Login => level < REFUSALS_BYTES_MAX && self.logins.take(now),
-            Subject::Denial => level < REFUSALS_BYTES_MAX && self.denials.take(now),
-            Subject::Flush => level < REFUSALS_BYTES_MAX && self.flushes.take(now),
-            Subject::Start
-            | Subject::Users
-            | Subject::Settings
-            | Subject::Members
-            | Subject::Backup => level < BYTES_MAX,
+            Category::Write => level < WRITES_BYTES_MAX,
+            Category::Login => level < REFUSALS_BYTES_MAX && self.logins.take(now),
+            Category::Denial => level < REFUSALS_BYTES_MAX && self.denials.take(now),
+            Category::Flush => level < REFUSALS_BYTES_MAX && self.flushes.take(now),
+            Category::Start
+            | Category::Users
+            | Category::Settings
+            | Category::Members
+            | Category::Backup => level < BYTES_MAX,
         };
         if fits {
             write(&mut self.lines);

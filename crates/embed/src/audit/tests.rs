@@ -6,7 +6,7 @@
 use std::fs;
 use std::path::Path;
 
-use quorate_api::audit::Subject;
+use quorate_api::audit::Category;
 use quorate_env::Mono;
 use serde_json::Value;
 
@@ -18,7 +18,7 @@ fn open(settings: AuditLog) -> Arc<AuditLogWriter> {
 }
 
 fn write(log: &AuditLogWriter, action: &str) -> bool {
-    log.put(&Record::new(Subject::Users, action), Outcome::Ok);
+    log.put(&Record::new(Category::Users, action), Outcome::Ok);
     log.flush()
 }
 
@@ -60,7 +60,7 @@ fn an_abandoned_request_gets_its_line_even_after_a_cut_one() {
     let path = dir.path().join("a");
     fs::write(&path, "{\"time\":\"20").unwrap();
     let audit = Audit::new(open(AuditLog::new(&path)));
-    drop(audit.begin(|| Record::new(Subject::Users, "one")).unwrap());
+    drop(audit.begin(|| Record::new(Category::Users, "one")).unwrap());
     drop(audit);
     assert_eq!(column(&path, "outcome"), [Value::Null, "unknown".into()]);
 }
@@ -79,11 +79,11 @@ fn a_full_queue_drops_writes_first_and_refuses_administration_last() {
         }
         log.stats().dropped
     };
-    let may_begin = || audit.begin(|| Record::new(Subject::Users, "one")).is_ok();
-    assert_eq!(offer_mebibytes(Subject::Write, 20), 12);
-    assert_eq!(offer_mebibytes(Subject::Login, 20), 12 + 18);
+    let may_begin = || audit.begin(|| Record::new(Category::Users, "one")).is_ok();
+    assert_eq!(offer_mebibytes(Category::Write, 20), 12);
+    assert_eq!(offer_mebibytes(Category::Login, 20), 12 + 18);
     assert!(may_begin());
-    assert_eq!(offer_mebibytes(Subject::Users, 2), 30);
+    assert_eq!(offer_mebibytes(Category::Users, 2), 30);
     assert!(!may_begin());
     assert!(log.flush());
     assert_eq!(column(&path, "lines").pop().unwrap(), 30);
@@ -100,8 +100,8 @@ fn a_flood_of_failed_logins_is_thinned_out_and_hides_no_denial() {
         }
         count
     };
-    assert_eq!(taken(Subject::Login, 5), REFUSALS_BURST);
-    assert_eq!(taken(Subject::Login, 6), 100);
-    assert_eq!(taken(Subject::Denial, 6), REFUSALS_BURST);
-    assert_eq!(taken(Subject::Flush, 6), REFUSALS_BURST);
+    assert_eq!(taken(Category::Login, 5), REFUSALS_BURST);
+    assert_eq!(taken(Category::Login, 6), 100);
+    assert_eq!(taken(Category::Denial, 6), REFUSALS_BURST);
+    assert_eq!(taken(Category::Flush, 6), REFUSALS_BURST);
 }

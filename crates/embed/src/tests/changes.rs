@@ -7,7 +7,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use quorate_api::stub::Stub;
-use quorate_api::{AdminReply, AdminRequest, api::Administering};
+use quorate_api::{AdminReply, AdminRequest, api::AdminFuture};
 use tokio::sync::oneshot;
 
 use super::LONG;
@@ -35,7 +35,7 @@ fn told(
         ..ScriptedAdminReplies::default()
     });
     let asked = Rc::clone(&script);
-    let administer = move |request| -> Administering {
+    let administer = move |request| -> AdminFuture {
         asked.asked.borrow_mut().push(request);
         let answer = asked.answers.borrow_mut().pop_front();
         match answer {

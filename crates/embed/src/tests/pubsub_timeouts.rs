@@ -4,7 +4,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_api::channels::{NoChannels, Told};
+use quorate_api::channels::{NoChannels, PubSubReply};
 use quorate_api::stub::Stub;
 use quorate_api::{Channels, KeyEvents, Message, Subscriber, Topic, TopicCounts, TopicKind};
 use tokio::sync::{mpsc, oneshot};
@@ -19,8 +19,8 @@ impl Channels for StalledPubSub {
     fn publish(&self, _: Message) -> usize {
         0
     }
-    fn send(&self, _: Message) -> Told {
-        Told::Later(Box::pin(std::future::pending()))
+    fn send(&self, _: Message) -> PubSubReply {
+        PubSubReply::Later(Box::pin(std::future::pending()))
     }
     fn is_busy(&self) -> bool {
         true

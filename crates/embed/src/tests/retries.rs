@@ -10,9 +10,9 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use quorate_api::acl::AclVersion;
-use quorate_api::api::Administering;
+use quorate_api::api::AdminFuture;
 use quorate_api::audit::Sender;
-use quorate_api::delivery::{Pop, Undelivered, is_return};
+use quorate_api::delivery::{Pop, UndeliveredPops, is_return};
 use quorate_api::error::{DISK_FULL, LEADER_SILENT};
 use quorate_api::stub::Stub;
 use quorate_api::tracking::{Invalidations, Tracker};
@@ -105,7 +105,7 @@ fn fake_node(script: &Rc<RefCell<ScriptedFailures>>) -> Rc<dyn Api> {
     let open = move || -> Box<dyn Session> {
         Box::new(ScriptedSession { script: Rc::clone(&of_sessions), answers: VecDeque::new() })
     };
-    let administer = move |_| -> Administering {
+    let administer = move |_| -> AdminFuture {
         let failure = of_administration.borrow_mut().next_failure();
         Box::pin(ready(failure.map_or_else(|| Ok(AdminReply::Refused(EXECUTED.to_owned())), Err)))
     };
@@ -306,7 +306,7 @@ fn an_undelivered_element_returns_after_a_suspect_batch_but_not_after_an_unknown
         let reply = Reply::Array(vec![Reply::bulk(b"jobs"), Reply::bulk(b"job")]);
         let popped = pop.popped(&reply).into_iter().collect();
         let mut session = fake_node(&script).open();
-        let undelivered = Undelivered { popped, outstanding: None };
+        let undelivered = UndeliveredPops { popped, outstanding: None };
         super::run(undelivered.reclaim(&mut *session, |_| ready(())));
         script.take().submissions
     };

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_api::versioned::lock::{self, Claim, Held, Outcome};
+use quorate_api::versioned::lock::{self, HeldLock, LockClaim, Outcome};
 use quorate_api::versioned::{Client as _, RetryTimeout, election, first};
 use tokio::sync::mpsc;
 
@@ -23,7 +23,7 @@ use crate::{Error, ErrorKind, Store};
 #[must_use = "dropping it releases the lock"]
 pub struct Lock {
     lease: Lease,
-    held: Held,
+    held: HeldLock,
 }
 
 /// Reports the leader changes of an election until it is dropped. Created by
@@ -72,7 +72,8 @@ impl Versioned {
         ttl: Duration,
         wait: Duration,
     ) -> Result<Option<Lock>, Error> {
-        self.claim(Claim { name: owned(name), wait: Some(wait), ..Claim::default() }, ttl).await
+        self.claim(LockClaim { name: owned(name), wait: Some(wait), ..LockClaim::default() }, ttl)
+            .await
     }
 
     /// Enters the election `name` as a candidate, and waits until this candidate is elected. An
@@ -87,7 +88,7 @@ impl Versioned {
         value: impl AsRef<[u8]>,
         ttl: Duration,
     ) -> Result<Lock, Error> {
-        let claim = Claim { name: owned(name), value: owned(value), ..Claim::default() };
+        let claim = LockClaim { name: owned(name), value: owned(value), ..LockClaim::default() };
         self.claim(claim, ttl).await?.ok_or_else(|| Refusal::UnexpectedReply.into())
     }
 
@@ -122,9 +123,9 @@ impl Versioned {
         .await
     }
 
-    async fn claim(&self, claim: Claim, ttl: Duration) -> Result<Option<Lock>, Error> {
+    async fn claim(&self, claim: LockClaim, ttl: Duration) -> Result<Option<Lock>, Error> {
         let lease = self.lease(ttl).await?;
-        let claim = Claim { lease: lease.id(), ..claim };
+        let claim = LockClaim { lease: lease.id(), ..claim };
         let waiting = self.on_node(|local, timeout| async move {
             let clock = Arc::clone(&local.env.clock);
             let timeout = RetryTimeout { duration: timeout, now: Rc::new(move || clock.now().0) };

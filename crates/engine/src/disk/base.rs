@@ -39,12 +39,12 @@ use lsm_tree::{
 use self::guard::guarded;
 use super::errors::damage;
 use super::home::StateDir;
-use super::internals::unchecked::{self, Checked};
+use super::internals::unchecked::{self, CheckedFiles};
 use super::internals::{self, Tables};
-use super::pin::Pin;
-use super::waste::{LoadLevel, Waste};
+use super::pin::PinnedTree;
+use super::waste::{GarbageEstimate, LoadLevel};
 use super::wire::{self, META, Meta};
-use crate::engine::{EngineError, Found, View};
+use crate::engine::{EngineError, FoundValue, View};
 use crate::memory::is_gone;
 use crate::point::{self, Moment};
 
@@ -83,7 +83,7 @@ const LOOKED_UP: u64 = 256;
 const LOOKED_UP_AT_REST: u64 = 4096;
 
 /// The on-disk LSM tree of one state.
-pub(super) struct Base {
+pub(super) struct DiskTree {
     /// `None` while the tree is being reopened, and after reopening has failed.
     tree: RwLock<Option<AnyTree>>,
     /// The tree's tables as of its last change, or `None` if the tree was never opened.
@@ -98,8 +98,8 @@ pub(super) struct Base {
     filter_bytes_max: AtomicU64,
     /// How many files may stay open.
     files_max: usize,
-    waste: Mutex<Waste>,
-    checked: Mutex<Checked>,
+    waste: Mutex<GarbageEstimate>,
+    checked: Mutex<CheckedFiles>,
     /// True while the state is being loaded. A crash discards an incomplete state, so its applied
     /// index does not matter.
     is_filling: AtomicBool,
@@ -118,7 +118,7 @@ pub(super) struct Base {
     home: StateDir,
 }
 
-impl std::fmt::Debug for Base {
+impl std::fmt::Debug for DiskTree {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "Base({})", self.home.path().display())
     }
@@ -158,7 +158,7 @@ pub(super) fn told(error: lsm_tree::Error) -> EngineError {
     }
 }
 
-impl Base {
+impl DiskTree {
     /// Opens the tree at `home`, or makes an empty one, and returns its meta record.
     pub(super) fn open(
         home: StateDir,
@@ -190,7 +190,7 @@ impl Base {
         let (tree, meta) = base.open_tree()?;
         base.waste = Mutex::new(guarded(|| {
             base.renew_tables(&tree);
-            Ok(Waste::at_open(&tree))
+            Ok(GarbageEstimate::at_open(&tree))
         })?);
         *base.tree.get_mut().unwrap_or_else(PoisonError::into_inner) = Some(tree);
         Ok((base, meta))
@@ -371,9 +371,9 @@ impl Base {
     }
 
     /// Freezes the present state until the pin is dropped.
-    pub(super) fn pin(self: &Arc<Self>) -> Pin {
+    pub(super) fn pin(self: &Arc<Self>) -> PinnedTree {
         self.pin_again();
-        Pin::new(Arc::clone(self), self.tables())
+        PinnedTree::new(Arc::clone(self), self.tables())
     }
 
     /// Counts another pin.
@@ -391,11 +391,11 @@ impl Base {
         self.free.store(bytes, Ordering::Relaxed);
     }
 
-    fn waste(&self) -> MutexGuard<'_, Waste> {
+    fn waste(&self) -> MutexGuard<'_, GarbageEstimate> {
         self.waste.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn checked(&self) -> MutexGuard<'_, Checked> {
+    fn checked(&self) -> MutexGuard<'_, CheckedFiles> {
         self.checked.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -447,7 +447,7 @@ impl Base {
             let mut failed = None;
             let mut long: Vec<(Vec<u8>, Option<Vec<u8>>)> = Vec::new();
             let mut long_head: Vec<u8> = Vec::new();
-            let mut take = |key: &[u8], value: &Found<'_>| -> lsm_tree::Result<()> {
+            let mut take = |key: &[u8], value: &FoundValue<'_>| -> lsm_tree::Result<()> {
                 let of_group = wire::is_long(key) && wire::same_head(&long_head, key);
                 if !of_group {
                     write_long(&mut ingestion, &mut long)?;
@@ -490,7 +490,7 @@ impl Base {
     }
 
     /// Runs one step of compaction.
-    pub(super) fn compact(&self, step: &Compaction) -> Result<Compacted, EngineError> {
+    pub(super) fn compact(&self, step: &Compaction) -> Result<CompactionResult, EngineError> {
         point::arrive("compaction", Moment::Before);
         self.home.let_go()?;
         #[cfg(test)]
@@ -524,7 +524,7 @@ impl Base {
                 Some(recent) if !is_changed => self.replaced_by(recent, LOOKED_UP_AT_REST)?,
                 _ => 0,
             };
-            Ok(Compacted { is_changed, wants_flush: more > 0 && is_worth_it(more) })
+            Ok(CompactionResult { is_changed, wants_flush: more > 0 && is_worth_it(more) })
         });
         point::arrive("compaction", Moment::After);
         compacted
@@ -613,7 +613,7 @@ pub(super) struct Compaction {
 
 /// The result of a step of compaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Compacted {
+pub(super) struct CompactionResult {
     /// The step has changed something, so there may be more to do.
     pub(super) is_changed: bool,
     /// A flush would free space.

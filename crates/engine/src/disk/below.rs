@@ -3,7 +3,7 @@
 
 use bytes::Bytes;
 
-use super::pin::{Next, Pin, Range};
+use super::pin::{NextRecord, PinnedTree, Range};
 use crate::engine::EngineError;
 use crate::way::{Direction, above};
 use crate::work::{FetchedRange, Records};
@@ -12,7 +12,7 @@ type Record = (Vec<u8>, Bytes);
 
 /// An iterator over the on-disk tree's records, in scan order.
 pub(super) struct DiskScan<'a> {
-    pin: &'a Pin,
+    pin: &'a PinnedTree,
     way: Direction,
     from: Vec<u8>,
     to: Vec<u8>,
@@ -48,7 +48,7 @@ impl VisitedRecords {
 impl<'a> DiskScan<'a> {
     /// Visits all records from `from` to `to`. `held` may contain the first of them.
     pub(super) fn new(
-        pin: &'a Pin,
+        pin: &'a PinnedTree,
         held: Option<&'a FetchedRange>,
         way: Direction,
         (from, to): (&[u8], &[u8]),
@@ -122,33 +122,33 @@ impl<'a> DiskScan<'a> {
             && let Some(bytes_left) = seen.bytes_left
         {
             match (&next, limit) {
-                (Next::Record(record), _) => {
+                (NextRecord::Record(record), _) => {
                     seen.pass(self.way, &record.0);
                     seen.records.push(&record.0, record.1.clone());
                     seen.bytes_left = bytes_left.checked_sub(record.0.len() + record.1.len());
                 }
-                (Next::Passed, Some(limit)) => seen.pass(self.way, limit),
-                (Next::Passed, None) => {}
-                (Next::End, _) => {
+                (NextRecord::Passed, Some(limit)) => seen.pass(self.way, limit),
+                (NextRecord::Passed, None) => {}
+                (NextRecord::End, _) => {
                     let end = if self.way == Direction::Up { &self.to } else { &self.from };
                     seen.until = Some(end.clone());
                 }
             }
         }
-        Ok(if let Next::Record(record) = next { Some(record) } else { None })
+        Ok(if let NextRecord::Record(record) = next { Some(record) } else { None })
     }
 
-    fn read(&mut self, limit: Option<&[u8]>) -> Result<Next, EngineError> {
+    fn read(&mut self, limit: Option<&[u8]>) -> Result<NextRecord, EngineError> {
         if let Some((records, left)) = &mut self.held
             && let Some(at) = if self.way == Direction::Up { left.next() } else { left.next_back() }
             && let Some((key, value)) = records.all.get(at)
         {
-            return Ok(Next::Record((records.key(key).to_vec(), value.clone())));
+            return Ok(NextRecord::Record((records.key(key).to_vec(), value.clone())));
         }
         if let Some((from, to)) = self.rest.take() {
             self.range = Some(self.pin.range(self.way, (&from, &to))?);
         }
-        let Some(range) = &mut self.range else { return Ok(Next::End) };
+        let Some(range) = &mut self.range else { return Ok(NextRecord::End) };
         let next = range.next(limit);
         self.passed += range.take_passed();
         next

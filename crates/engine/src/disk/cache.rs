@@ -59,9 +59,9 @@ impl Hasher for KeyHasher {
 }
 
 #[derive(Clone)]
-struct Weigh;
+struct RecordWeigher;
 
-impl Weighter<Box<[u8]>, Option<Bytes>> for Weigh {
+impl Weighter<Box<[u8]>, Option<Bytes>> for RecordWeigher {
     fn weight(&self, key: &Box<[u8]>, value: &Option<Bytes>) -> u64 {
         (key.len() + value.as_ref().map_or(0, Bytes::len)) as u64 + OVERHEAD_BYTES
     }
@@ -70,7 +70,7 @@ impl Weighter<Box<[u8]>, Option<Bytes>> for Weigh {
 type Records = Cache<
     Box<[u8]>,
     Option<Bytes>,
-    Weigh,
+    RecordWeigher,
     SeededHasher,
     DefaultLifecycle<Box<[u8]>, Option<Bytes>>,
 >;
@@ -94,7 +94,8 @@ impl RecordCache {
             .hot_allocation((100 - probation_percent) as f64 / 100.0)
             .build()
             .expect("both capacities are set");
-        let mut records = Cache::with_options(options, Weigh, seed, DefaultLifecycle::default());
+        let mut records =
+            Cache::with_options(options, RecordWeigher, seed, DefaultLifecycle::default());
         records.reserve(expected);
         Self { records, value_bytes_max: usize::try_from(bytes / SHARE).unwrap_or(usize::MAX) }
     }

@@ -9,9 +9,9 @@ use std::thread::JoinHandle;
 use lsm_tree::Cache;
 
 use super::DiskEngine;
-use super::base::{Base, guard};
+use super::base::{DiskTree, guard};
 use super::errors::damage;
-use super::home::{self, Census, StateDir};
+use super::home::{self, StateDir, StateListing};
 use crate::engine::{Engine, EngineError};
 use crate::factory::{EngineFactory, EngineKind};
 
@@ -107,7 +107,7 @@ const FILES_MIN: usize = 16;
 const FILES_OF_WORK: usize = 64;
 
 /// The result of opening a directory.
-type Opened = Result<Option<DiskEngine>, EngineError>;
+type OpenResult = Result<Option<DiskEngine>, EngineError>;
 
 /// Creates disk engines.
 pub struct DiskFactory {
@@ -120,7 +120,7 @@ pub struct DiskFactory {
     /// The number of shares into which the caches and open files are divided. This factory has one.
     parts: u16,
     /// The directory that is being opened ahead of time.
-    ahead: Mutex<Option<(PathBuf, JoinHandle<Opened>)>>,
+    ahead: Mutex<Option<(PathBuf, JoinHandle<OpenResult>)>>,
 }
 
 impl fmt::Debug for DiskFactory {
@@ -153,7 +153,7 @@ impl DiskFactory {
         }
     }
 
-    fn take_ahead(&self) -> Option<(PathBuf, JoinHandle<Opened>)> {
+    fn take_ahead(&self) -> Option<(PathBuf, JoinHandle<OpenResult>)> {
         self.ahead.lock().unwrap_or_else(PoisonError::into_inner).take()
     }
 }
@@ -169,14 +169,14 @@ pub(super) struct Opener {
 impl Opener {
     pub(super) fn open_at(&self, home: StateDir) -> Result<DiskEngine, EngineError> {
         let filter_bytes = self.options.part(self.parts).filter_bytes();
-        let (base, meta) = Base::open(home, &self.blocks, filter_bytes, self.files_max)?;
+        let (base, meta) = DiskTree::open(home, &self.blocks, filter_bytes, self.files_max)?;
         Ok(DiskEngine::new(base, meta, self.options, self.parts))
     }
 
     /// The newest complete state in `dir`. Everything else there is removed.
-    fn open(&self, dir: &Path) -> Opened {
+    fn open(&self, dir: &Path) -> OpenResult {
         home::check_damage(dir)?;
-        let census = Census::take(dir)?;
+        let census = StateListing::take(dir)?;
         let newest = self.newest(&census, &|number| StateDir::of_whole(dir, number))?;
         for number in census.all.iter().filter(|number| !census.whole.contains(number)) {
             StateDir::new(dir, *number).remove()?;
@@ -187,7 +187,7 @@ impl Opener {
     /// Opens the newest complete state. The other states are removed when they are dropped.
     fn newest(
         &self,
-        census: &Census,
+        census: &StateListing,
         home: &dyn Fn(u64) -> Result<StateDir, EngineError>,
     ) -> Result<Option<DiskEngine>, EngineError> {
         let mut newest: Option<DiskEngine> = None;
@@ -241,13 +241,13 @@ impl EngineFactory for DiskFactory {
 
     fn look(&self, dir: &Path) -> Result<Option<Box<dyn Engine>>, EngineError> {
         home::check_damage(dir)?;
-        let census = Census::look(dir)?;
+        let census = StateListing::look(dir)?;
         let newest = self.opener().newest(&census, &|number| StateDir::shadow(dir, number))?;
         Ok(newest.map(|engine| Box::new(engine) as Box<dyn Engine>))
     }
 
     fn fresh(&self, dir: &Path) -> Result<Box<dyn Engine>, EngineError> {
-        let number = Census::take(dir)?.next();
+        let number = StateListing::take(dir)?.next();
         Ok(Box::new(self.opener().open_at(StateDir::new(dir, number))?))
     }
 

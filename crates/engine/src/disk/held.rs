@@ -9,21 +9,21 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 
 use crate::way::Direction;
-use crate::work::{Fetched, FetchedRange};
+use crate::work::{FetchResult, FetchedRange};
 
 /// The prefetched records that are pinned for the next batch. Nearly always empty, because the
 /// caches rarely evict a record that was just read.
 #[derive(Debug, Default)]
-pub(super) struct HeldRecords {
+pub(super) struct PinnedRecords {
     records: BTreeMap<Box<[u8]>, Option<Bytes>>,
     ranges: Vec<FetchedRange>,
     /// Bytes of the values in `records`.
     bytes: u64,
 }
 
-impl HeldRecords {
+impl PinnedRecords {
     /// Adds the records of `fetched`.
-    pub(super) fn take(&mut self, fetched: Fetched) {
+    pub(super) fn take(&mut self, fetched: FetchResult) {
         for (key, value) in fetched.records {
             self.bytes += value.as_ref().map_or(0, |value| value.len() as u64);
             self.records.insert(key, value);

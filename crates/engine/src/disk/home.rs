@@ -49,7 +49,7 @@ pub(super) struct StateDir {
 
 /// The states in a directory.
 #[derive(Debug, Default)]
-pub(super) struct Census {
+pub(super) struct StateListing {
     /// The numbers of all states. `whole` has the numbers of the complete states.
     pub(super) all: Vec<u64>,
     pub(super) whole: Vec<u64>,
@@ -60,7 +60,7 @@ fn number_of(name: &str, prefix: &str) -> Option<u64> {
 }
 
 #[expect(clippy::disallowed_methods, reason = "the engine's own directory, see above")]
-impl Census {
+impl StateListing {
     /// Lists the states in `dir`, which is created if missing.
     pub(super) fn take(dir: &Path) -> io::Result<Self> {
         // The tree creates world-readable files, so this directory must keep other users out.
@@ -154,7 +154,7 @@ impl StateDir {
 
     /// Returns the directory for a new state next to this one.
     pub(super) fn successor(&self) -> io::Result<Self> {
-        Ok(Self::new(&self.dir, Census::take(&self.dir)?.next()))
+        Ok(Self::new(&self.dir, StateListing::take(&self.dir)?.next()))
     }
 
     /// Where the state's files are.
@@ -295,7 +295,7 @@ pub(super) fn check_damage(dir: &Path) -> Result<(), EngineError> {
 /// Removes all states.
 #[expect(clippy::disallowed_methods, reason = "the engine's own directory, see above")]
 pub(super) fn clear(dir: &Path) -> io::Result<()> {
-    let census = Census::take(dir)?;
+    let census = StateListing::take(dir)?;
     for number in census.all.iter().chain(&census.whole) {
         StateDir::new(dir, *number).remove()?;
     }

@@ -59,7 +59,7 @@ pub(super) fn stale_files(tree: &AnyTree) -> Vec<(BlobFile, u64)> {
 
 /// How many records the tables have.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Records {
+pub(super) struct RecordCounts {
     pub(super) all: u64,
     /// The records above the last level, which may replace older records.
     pub(super) unmerged: u64,
@@ -68,8 +68,8 @@ pub(super) struct Records {
 }
 
 /// Counts the records of `tree`, without reading a table.
-pub(super) fn records(tree: &AnyTree) -> Records {
-    let (version, mut records) = (tree.current_version(), Records::default());
+pub(super) fn records(tree: &AnyTree) -> RecordCounts {
+    let (version, mut records) = (tree.current_version(), RecordCounts::default());
     for (level, of_level) in version.iter_levels().enumerate() {
         for table in of_level.iter().flat_map(|run| run.iter()) {
             records.all += table.metadata.item_count;

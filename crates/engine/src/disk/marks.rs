@@ -11,8 +11,8 @@
 //! been put since. Every put and delete updates the marks. The changes of the open batch are
 //! applied when the batch ends, so that the batch never evicts a mark that it still needs. Until
 //! then, lookups find the changed keys in the overlay, which is checked first; removing a key from
-//! the overlay without a tombstone requires [`Marks::turn_absent`]. Between batches, a caller that
-//! marks an absent key is told if this evicted another key's mark.
+//! the overlay without a tombstone requires [`MarkTable::turn_absent`]. Between batches, a caller
+//! that marks an absent key is told if this evicted another key's mark.
 
 use std::hash::{BuildHasher, RandomState};
 
@@ -44,7 +44,7 @@ type Tag = [u16; TAG_WORDS];
 
 /// A key's mark, which states whether the key has a plain record or no record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Mark {
+pub(super) enum KeyMark {
     /// The record exists and has no associated data, such as an expiry.
     Plain,
     /// There is no record.
@@ -53,7 +53,7 @@ pub(super) enum Mark {
 
 /// The bucket and the hash tag that identify a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Identity {
+struct KeySlot {
     bucket: usize,
     tag: Tag,
 }
@@ -61,12 +61,12 @@ struct Identity {
 /// A key that was put or deleted in the open batch, and whether its record is plain now.
 #[derive(Clone, Copy, Debug)]
 struct Change {
-    identity: Identity,
+    identity: KeySlot,
     plain: bool,
 }
 
 /// A hash table of fixed size with the marks of keys. In a full bucket, a new mark evicts another.
-pub(super) struct Marks {
+pub(super) struct MarkTable {
     words: Vec<u16>,
     /// Where the first bucket is, so that each bucket fills two cache lines and does not touch a
     /// third.
@@ -110,20 +110,20 @@ fn place(bucket: &mut Bucket, at: usize, tag: Tag) {
     }
 }
 
-fn mark_at(bucket: &Bucket, at: usize) -> Mark {
-    if bucket[2] & (1 << at) == 0 { Mark::Plain } else { Mark::Absent }
+fn mark_at(bucket: &Bucket, at: usize) -> KeyMark {
+    if bucket[2] & (1 << at) == 0 { KeyMark::Plain } else { KeyMark::Absent }
 }
 
-fn set_mark(bucket: &mut Bucket, at: usize, mark: Mark) {
+fn set_mark(bucket: &mut Bucket, at: usize, mark: KeyMark) {
     match mark {
-        Mark::Plain => bucket[2] &= !(1 << at),
-        Mark::Absent => bucket[2] |= 1 << at,
+        KeyMark::Plain => bucket[2] &= !(1 << at),
+        KeyMark::Absent => bucket[2] |= 1 << at,
     }
 }
 
 /// Where a mark was placed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Placed {
+enum Placement {
     /// The key already had a slot.
     Again,
     /// The mark was stored in a free slot.
@@ -148,32 +148,32 @@ fn victim(bucket: &mut Bucket) -> usize {
     at
 }
 
-fn put(bucket: &mut Bucket, tag: Tag, mark: Mark) -> Placed {
+fn put(bucket: &mut Bucket, tag: Tag, mark: KeyMark) -> Placement {
     if let Some(at) = position(bucket, tag) {
         // Only a key that was marked as plain counts as put again. One that was only looked up does
         // not.
-        if mark_at(bucket, at) == Mark::Plain {
+        if mark_at(bucket, at) == KeyMark::Plain {
             bucket[0] |= 1 << at;
         }
         set_mark(bucket, at, mark);
-        return Placed::Again;
+        return Placement::Again;
     }
     let free = tags(bucket).iter().take(KEYS).position(|first| *first == 0);
     let at = free.unwrap_or_else(|| victim(bucket));
     place(bucket, at, tag);
     set_mark(bucket, at, mark);
-    if free.is_some() { Placed::Free } else { Placed::DrivingOut }
+    if free.is_some() { Placement::Free } else { Placement::DrivingOut }
 }
 
 fn remove(bucket: &mut Bucket, tag: Tag) {
     if let Some(at) = position(bucket, tag) {
         bucket[0] &= !(1 << at);
-        set_mark(bucket, at, Mark::Plain);
+        set_mark(bucket, at, KeyMark::Plain);
         place(bucket, at, [0; TAG_WORDS]);
     }
 }
 
-impl Marks {
+impl MarkTable {
     /// Marks for as many keys as fit into `bytes`. Memory that is never used is not allocated.
     pub(super) fn new(bytes: u64) -> Self {
         let buckets = usize::try_from(bytes).unwrap_or(usize::MAX) / BUCKET_BYTES;
@@ -192,7 +192,7 @@ impl Marks {
         }
     }
 
-    fn identity(&self, key: &[u8]) -> Identity {
+    fn identity(&self, key: &[u8]) -> KeySlot {
         let hash = self.hasher.hash(key);
         let place = (u128::from(hash.h1) * self.buckets as u128) >> 64;
         let [a, b, c, d, e, f, g, h] = hash.h2.to_le_bytes();
@@ -200,7 +200,7 @@ impl Marks {
         let words = [[a, b], [c, d], [e, f], [g, h], [i, j]];
         let [first, rest @ ..] = words.map(u16::from_le_bytes);
         let [second, third, fourth, fifth] = rest;
-        Identity {
+        KeySlot {
             bucket: usize::try_from(place).unwrap_or(0),
             tag: [first.max(1), second, third, fourth, fifth],
         }
@@ -221,11 +221,11 @@ impl Marks {
     }
 
     /// Returns the mark of `key` as of the end of the last batch.
-    pub(super) fn of(&self, key: &[u8]) -> Option<Mark> {
+    pub(super) fn of(&self, key: &[u8]) -> Option<KeyMark> {
         if !self.may_have(key) {
             return None;
         }
-        let Identity { bucket, tag } = self.identity(key);
+        let KeySlot { bucket, tag } = self.identity(key);
         let bucket = self.bucket(bucket)?;
         position(bucket, tag).map(|at| mark_at(bucket, at))
     }
@@ -234,13 +234,13 @@ impl Marks {
     /// known here. Returns true if this has evicted another key's mark.
     pub(super) fn mark_absent(&mut self, key: &[u8]) -> bool {
         assert!(self.changes.is_empty(), "what is absent is found out between batches");
-        let Identity { bucket, tag } = self.identity(key);
+        let KeySlot { bucket, tag } = self.identity(key);
         if !self.note_space(key) {
             return false;
         }
-        let placed = self.bucket_mut(bucket).map(|bucket| put(bucket, tag, Mark::Absent));
-        self.placed += u64::from(placed == Some(Placed::Free));
-        placed == Some(Placed::DrivingOut)
+        let placed = self.bucket_mut(bucket).map(|bucket| put(bucket, tag, KeyMark::Absent));
+        self.placed += u64::from(placed == Some(Placement::Free));
+        placed == Some(Placement::DrivingOut)
     }
 
     /// Changes the mark of `key`, if it has one, to absent, before the batch ends. No other mark is
@@ -249,11 +249,11 @@ impl Marks {
         if !self.may_have(key) {
             return;
         }
-        let Identity { bucket, tag } = self.identity(key);
+        let KeySlot { bucket, tag } = self.identity(key);
         if let Some(bucket) = self.bucket_mut(bucket)
             && let Some(at) = position(bucket, tag)
         {
-            set_mark(bucket, at, Mark::Absent);
+            set_mark(bucket, at, KeyMark::Absent);
         }
     }
 
@@ -301,8 +301,8 @@ impl Marks {
             for Change { identity, plain } in changes {
                 let Some(bucket) = self.bucket_mut(identity.bucket) else { continue };
                 if *plain {
-                    let placed = put(bucket, identity.tag, Mark::Plain);
-                    self.placed += u64::from(placed == Placed::Free);
+                    let placed = put(bucket, identity.tag, KeyMark::Plain);
+                    self.placed += u64::from(placed == Placement::Free);
                 } else {
                     remove(bucket, identity.tag);
                 }
@@ -338,11 +338,11 @@ mod tests {
         [7, a, b, c, d]
     }
 
-    fn has(keys: &Marks, key: &[u8]) -> bool {
-        keys.of(key) == Some(Mark::Plain)
+    fn has(keys: &MarkTable, key: &[u8]) -> bool {
+        keys.of(key) == Some(KeyMark::Plain)
     }
 
-    fn mark(keys: &mut Marks, all: impl Iterator<Item = u32>) {
+    fn mark(keys: &mut MarkTable, all: impl Iterator<Item = u32>) {
         for n in all {
             keys.change(&key(n));
             keys.mark(&key(n));
@@ -352,7 +352,7 @@ mod tests {
 
     #[test]
     fn a_mark_lasts_from_the_end_of_its_batch_until_the_key_changes() {
-        let mut keys = Marks::new(64 * 1024);
+        let mut keys = MarkTable::new(64 * 1024);
         keys.change(&key(1));
         keys.mark(&key(1));
         assert!(!has(&keys, &key(1)), "the batch is open");
@@ -376,7 +376,7 @@ mod tests {
 
     #[test]
     fn a_mark_belongs_to_the_put_before_it_and_to_no_earlier_one() {
-        let mut keys = Marks::new(64 * 1024);
+        let mut keys = MarkTable::new(64 * 1024);
         mark(&mut keys, [1].into_iter());
         keys.change(&key(1));
         // The first mark of a key with this first byte.
@@ -388,7 +388,7 @@ mod tests {
 
     #[test]
     fn the_empty_key_is_never_known_and_marks_no_other() {
-        let mut keys = Marks::new(64 * 1024);
+        let mut keys = MarkTable::new(64 * 1024);
         mark(&mut keys, [1].into_iter());
         keys.change(&key(1));
         keys.change(b"");
@@ -399,22 +399,22 @@ mod tests {
 
     #[test]
     fn an_absent_mark_lasts_until_the_key_is_put_or_deleted() {
-        let mut keys = Marks::new(64 * 1024);
+        let mut keys = MarkTable::new(64 * 1024);
         for n in 1..=3 {
             keys.mark_absent(&key(n));
-            assert_eq!(keys.of(&key(n)), Some(Mark::Absent));
+            assert_eq!(keys.of(&key(n)), Some(KeyMark::Absent));
         }
         mark(&mut keys, [1].into_iter());
         keys.change(&key(2));
         keys.end_batch();
         assert_eq!(
             [1, 2, 3, 4].map(|n| keys.of(&key(n))),
-            [Some(Mark::Plain), None, Some(Mark::Absent), None]
+            [Some(KeyMark::Plain), None, Some(KeyMark::Absent), None]
         );
         keys.clear();
         assert_eq!(keys.of(&key(3)), None);
         // An evicted mark must not describe the next key that gets its slot.
-        let mut keys = Marks::new(1);
+        let mut keys = MarkTable::new(1);
         assert!((0..12).all(|n| !keys.mark_absent(&key(n))), "there are twelve places");
         mark(&mut keys, 100..112);
         assert_eq!((0..12).filter(|n| keys.of(&key(*n)).is_some()).count(), 0);
@@ -423,7 +423,7 @@ mod tests {
 
     #[test]
     fn a_first_put_is_not_taken_for_a_second_one_because_the_key_was_looked_for() {
-        let mut keys = Marks::new(1);
+        let mut keys = MarkTable::new(1);
         mark(&mut keys, (0..6).chain(0..6));
         for n in 10..100 {
             keys.mark_absent(&key(n));
@@ -435,12 +435,12 @@ mod tests {
 
     #[test]
     fn absent_marks_are_evicted_first_and_evictions_are_reported() {
-        let mut keys = Marks::new(1);
+        let mut keys = MarkTable::new(1);
         mark(&mut keys, 0..10);
         assert!(!keys.mark_absent(&key(100)) && !keys.mark_absent(&key(101)));
         for n in 102..200 {
             assert!(keys.mark_absent(&key(n)));
-            assert_eq!(keys.of(&key(n)), Some(Mark::Absent));
+            assert_eq!(keys.of(&key(n)), Some(KeyMark::Absent));
         }
         assert_eq!((0..10).filter(|n| has(&keys, &key(*n))).count(), 10);
         // When no key is absent, the others are removed by age as usual.
@@ -453,11 +453,11 @@ mod tests {
 
     #[test]
     fn memory_counts_as_it_is_used() {
-        let mut keys = Marks::new(1 << 30);
+        let mut keys = MarkTable::new(1 << 30);
         assert_eq!(keys.bytes(), 0);
         mark(&mut keys, 0..100);
         assert!((100 * 128..=100 * PAGE_BYTES).contains(&keys.bytes()));
-        let mut keys = Marks::new(64 * 1024);
+        let mut keys = MarkTable::new(64 * 1024);
         mark(&mut keys, 0..10_000);
         assert!((64 * 1024..66 * 1024).contains(&keys.bytes()), "{}", keys.bytes());
     }
@@ -465,9 +465,10 @@ mod tests {
     #[test]
     fn marks_stay_within_capacity_and_favour_rewritten_keys() {
         // Enough for 12,288 keys.
-        let mut keys = Marks::new(128 * 1024);
-        let known =
-            |keys: &Marks, all: std::ops::Range<u32>| all.filter(|n| has(keys, &key(*n))).count();
+        let mut keys = MarkTable::new(128 * 1024);
+        let known = |keys: &MarkTable, all: std::ops::Range<u32>| {
+            all.filter(|n| has(keys, &key(*n))).count()
+        };
         mark(&mut keys, 0..5_000);
         assert!(known(&keys, 0..5_000) > 4_900, "{}", known(&keys, 0..5_000));
         for round in 1..20 {
@@ -485,7 +486,7 @@ mod tests {
 
     #[test]
     fn a_tiny_table_forgets_marks_but_never_invents_them() {
-        let mut keys = Marks::new(1);
+        let mut keys = MarkTable::new(1);
         mark(&mut keys, 0..100);
         assert_eq!((0..200).filter(|n| has(&keys, &key(*n))).count(), 12);
         assert_eq!((100..200).filter(|n| has(&keys, &key(*n))).count(), 0);

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use super::below::DiskScan;
 use super::is_gone;
 use crate::cursor::Cursor;
-use crate::engine::{EngineError, Found, Reader, Visitor};
+use crate::engine::{EngineError, FoundValue, Reader, Visitor};
 use crate::gaps::GapFinder;
 use crate::way::Direction;
 
@@ -53,7 +53,7 @@ pub(super) fn visit(
         };
         if let Some((key, value)) = below.take_if(is_next) {
             trail.meet(&key);
-            if visitor(&key, &Found::Lent(&value)).is_break() {
+            if visitor(&key, &FoundValue::Lent(&value)).is_break() {
                 return Ok(ControlFlow::Break(()));
             }
             continue;
@@ -67,7 +67,7 @@ pub(super) fn visit(
             continue;
         }
         trail.meet(&key);
-        if visitor(&key, &Found::Lent(&value)).is_break() {
+        if visitor(&key, &FoundValue::Lent(&value)).is_break() {
             return Ok(ControlFlow::Break(()));
         }
     }

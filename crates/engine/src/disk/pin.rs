@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use lsm_tree::{UserKey, UserValue};
 
-use super::base::{Base, told};
+use super::base::{DiskTree, told};
 use super::internals::Tables;
 use super::wire;
 use crate::engine::EngineError;
@@ -13,16 +13,16 @@ use crate::way::Direction;
 
 /// A frozen state of a tree.
 #[derive(Debug)]
-pub(super) struct Pin {
-    base: Arc<Base>,
+pub(super) struct PinnedTree {
+    base: Arc<DiskTree>,
     tables: Option<Arc<Tables>>,
     /// Decides, for a stored key, whether a range scan must read the key's value.
     needs_value: fn(&[u8]) -> bool,
 }
 
-impl Pin {
+impl PinnedTree {
     /// Freezes the state of `tables`, which belong to `base`.
-    pub(super) fn new(base: Arc<Base>, tables: Option<Arc<Tables>>) -> Self {
+    pub(super) fn new(base: Arc<DiskTree>, tables: Option<Arc<Tables>>) -> Self {
         Self { base, tables, needs_value: |_| true }
     }
 
@@ -70,7 +70,7 @@ impl Pin {
     }
 }
 
-impl Clone for Pin {
+impl Clone for PinnedTree {
     /// Pins the same state once more.
     fn clone(&self) -> Self {
         self.base.pin_again();
@@ -78,7 +78,7 @@ impl Clone for Pin {
     }
 }
 
-impl Drop for Pin {
+impl Drop for PinnedTree {
     fn drop(&mut self) {
         self.base.unpin();
     }
@@ -88,7 +88,7 @@ type Items = Box<dyn Iterator<Item = lsm_tree::Result<(UserKey, Option<UserValue
 type Record = (Vec<u8>, Bytes);
 
 /// The result of [`Range::next`].
-pub(super) enum Next {
+pub(super) enum NextRecord {
     /// The next record.
     Record(Record),
     /// Only tombstones were found up to the limit. There may be records beyond the limit.
@@ -99,7 +99,7 @@ pub(super) enum Next {
 
 /// Records of a tree, in the direction of the visit.
 pub(super) struct Range<'a> {
-    base: &'a Base,
+    base: &'a DiskTree,
     way: Direction,
     items: Items,
     from: Vec<u8>,
@@ -118,30 +118,30 @@ impl Range<'_> {
 
     /// Returns the next record, even if it lies beyond `limit`, which only stops the skipping of
     /// tombstones.
-    pub(super) fn next(&mut self, limit: Option<&[u8]>) -> Result<Next, EngineError> {
+    pub(super) fn next(&mut self, limit: Option<&[u8]>) -> Result<NextRecord, EngineError> {
         loop {
             let next = match self.long.pop() {
-                Some(record) => Next::Record(record),
+                Some(record) => NextRecord::Record(record),
                 None => self.next_group(limit)?,
             };
-            let Next::Record((key, value)) = next else { return Ok(next) };
+            let NextRecord::Record((key, value)) = next else { return Ok(next) };
             // The first and the last group of long keys may contain keys outside of the range.
             let behind_start = key >= self.from;
             let before_end = self.to.is_empty() || key < self.to;
             if behind_start && before_end {
-                return Ok(Next::Record((key, value)));
+                return Ok(NextRecord::Record((key, value)));
             }
         }
     }
 
     /// The next record. If its key is long, all keys with the same head are read and sorted.
-    fn next_group(&mut self, limit: Option<&[u8]>) -> Result<Next, EngineError> {
+    fn next_group(&mut self, limit: Option<&[u8]>) -> Result<NextRecord, EngineError> {
         let first = match self.read(limit)? {
-            Next::Record(record) if wire::is_long(&record.0) => record,
+            NextRecord::Record(record) if wire::is_long(&record.0) => record,
             next => return Ok(next),
         };
         let mut group = vec![first];
-        while let Next::Record(record) = self.read(None)? {
+        while let NextRecord::Record(record) = self.read(None)? {
             let same = group.first().is_some_and(|(key, _)| wire::same_head(key, &record.0));
             if !(same && wire::is_long(&record.0)) {
                 self.ahead = Some(record);
@@ -151,12 +151,12 @@ impl Range<'_> {
         }
         group.sort_unstable_by(|one, other| self.way.compare(&other.0, &one.0));
         self.long = group;
-        Ok(self.long.pop().map_or(Next::End, Next::Record))
+        Ok(self.long.pop().map_or(NextRecord::End, NextRecord::Record))
     }
 
-    fn read(&mut self, limit: Option<&[u8]>) -> Result<Next, EngineError> {
+    fn read(&mut self, limit: Option<&[u8]>) -> Result<NextRecord, EngineError> {
         if let Some(record) = self.ahead.take() {
-            return Ok(Next::Record(record));
+            return Ok(NextRecord::Record(record));
         }
         // The tree keeps long keys in another order, so `limit` can't end a search among them.
         let limit = limit.filter(|limit| !wire::is_long(limit));
@@ -166,16 +166,16 @@ impl Range<'_> {
             for item in items {
                 let (key, value) = item.map_err(told)?;
                 if let Some(value) = value {
-                    return wire::decode(&key, value.into()).map(Next::Record);
+                    return wire::decode(&key, value.into()).map(NextRecord::Record);
                 }
                 *passed += 1;
                 let Some(limit) = limit else { continue };
                 let limit = limit_in_tree.get_or_insert_with(|| wire::tree_key(limit));
                 if way.compare(&key, limit).is_ge() {
-                    return Ok(Next::Passed);
+                    return Ok(NextRecord::Passed);
                 }
             }
-            Ok(Next::End)
+            Ok(NextRecord::End)
         })
     }
 }

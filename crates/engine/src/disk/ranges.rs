@@ -1,6 +1,6 @@
 //! Caches entire key ranges in memory, so that scanning them needs neither disk reads nor a merge
-//! of layers. The engine's owner defines the ranges ([`Grouping`]); each holds the elements of one
-//! collection.
+//! of layers. The engine's owner defines the ranges ([`RangeGrouping`]); each holds the elements of
+//! one collection.
 //!
 //! A new range is cached from its first record. An existing range is loaded on another thread once
 //! its cache misses have cost about as much as loading it would.
@@ -17,8 +17,8 @@ use std::ops::{Bound, ControlFlow};
 use bytes::Bytes;
 
 use self::key::RangeKey;
-use crate::background::Grouping;
-use crate::engine::{EngineError, Found, Reader, Visitor};
+use crate::background::RangeGrouping;
+use crate::engine::{EngineError, FoundValue, Reader, Visitor};
 use crate::way::Direction;
 
 /// Memory that a record takes besides its bytes: its slot, and up to two allocations.
@@ -69,8 +69,8 @@ impl Range {
         self.bytes -= old.map_or(0, |old| weight(key, &old));
     }
 
-    pub(super) fn get(&self, key: &[u8]) -> Option<Found<'_>> {
-        self.records.get(&RangeKey::new(key)).map(Found::Lent)
+    pub(super) fn get(&self, key: &[u8]) -> Option<FoundValue<'_>> {
+        self.records.get(&RangeKey::new(key)).map(FoundValue::Lent)
     }
 
     /// Visits `from..to`, which is within this range.
@@ -78,7 +78,7 @@ impl Range {
         if to <= from {
             return;
         }
-        let (prefix, _) = from.split_at(Grouping::PREFIX_BYTES);
+        let (prefix, _) = from.split_at(RangeGrouping::PREFIX_BYTES);
         // A bound without the prefix is the first key after this range.
         let end = match to.starts_with(prefix) {
             true => Bound::Excluded(RangeKey::new(to)),
@@ -92,7 +92,7 @@ impl Range {
         {
             key.truncate(prefix.len());
             suffix.append_to(&mut key);
-            if visitor(&key, &Found::Lent(value)).is_break() {
+            if visitor(&key, &FoundValue::Lent(value)).is_break() {
                 break;
             }
         }
@@ -100,7 +100,7 @@ impl Range {
 }
 
 #[derive(Debug)]
-struct Missed {
+struct MissCounter {
     count: u64,
     /// The number of misses at which the range is loaded.
     due: u64,
@@ -108,17 +108,17 @@ struct Missed {
 
 /// The ranges for another thread to load, each with its size limit in bytes.
 #[derive(Debug)]
-pub(super) struct Load {
-    grouping: Grouping,
+pub(super) struct RangeLoad {
+    grouping: RangeGrouping,
     wanted: Vec<(u64, u64)>,
 }
 
-/// The ranges of a [`Load`] that were small enough.
-pub(super) type Loaded = Vec<(u64, Range)>;
+/// The ranges of a [`RangeLoad`] that were small enough.
+pub(super) type LoadedRanges = Vec<(u64, Range)>;
 
-impl Load {
+impl RangeLoad {
     /// Reads the ranges from `state`, which must be the state at the start of the load.
-    pub(super) fn run(&self, state: &dyn Reader) -> Result<Loaded, EngineError> {
+    pub(super) fn run(&self, state: &dyn Reader) -> Result<LoadedRanges, EngineError> {
         let mut loaded = Vec::new();
         for &(number, bytes_max) in &self.wanted {
             let (mut range, (from, to)) = (Range::default(), self.grouping.range(number));
@@ -141,10 +141,10 @@ impl Load {
 /// The changes of a range since its load began, in order.
 type Changes = Vec<(Box<[u8]>, Option<Bytes>)>;
 
-/// A cache of entire ranges, keyed by their [numbers](Grouping).
+/// A cache of entire ranges, keyed by their [numbers](RangeGrouping).
 #[derive(Debug, Default)]
 pub(super) struct RangeCache {
-    grouping: Option<Grouping>,
+    grouping: Option<RangeGrouping>,
     bytes_max: u64,
     ranges: BTreeMap<u64, Range>,
     bytes: u64,
@@ -153,7 +153,7 @@ pub(super) struct RangeCache {
     /// The empty range that represents every range after `last`.
     empty: Range,
     reads: Cell<u64>,
-    missed: RefCell<BTreeMap<u64, Missed>>,
+    missed: RefCell<BTreeMap<u64, MissCounter>>,
     /// The ranges to load next.
     due: RefCell<Vec<(u64, u64)>>,
     /// The ranges being loaded, with their changes since. If a range is removed from this map, its
@@ -171,7 +171,7 @@ impl RangeCache {
     }
 
     /// Empties the cache for a new state. `last` is that state's last key in the grouping's space.
-    pub(super) fn begin(&mut self, grouping: Option<Grouping>, last: Option<&[u8]>) {
+    pub(super) fn begin(&mut self, grouping: Option<RangeGrouping>, last: Option<&[u8]>) {
         let mut dropped = std::mem::take(&mut self.dropped);
         dropped.extend(std::mem::take(&mut self.ranges).into_values());
         let loading = self.loading.as_ref().map(|_| BTreeMap::new());
@@ -187,7 +187,7 @@ impl RangeCache {
         self.make_space();
     }
 
-    pub(super) fn grouping(&self) -> Option<Grouping> {
+    pub(super) fn grouping(&self) -> Option<RangeGrouping> {
         self.grouping
     }
 
@@ -234,7 +234,7 @@ impl RangeCache {
         if all.len() >= MISSED_MAX {
             all.clear();
         }
-        let missed = all.entry(number).or_insert(Missed { count: 0, due: MISSES_MIN });
+        let missed = all.entry(number).or_insert(MissCounter { count: 0, due: MISSES_MIN });
         missed.count += 1;
         let is_loading = self.loading.as_ref().is_some_and(|it| it.contains_key(&number));
         if missed.count >= missed.due && due.len() < LOADED_MAX && !is_loading {
@@ -336,7 +336,7 @@ impl RangeCache {
 
     /// Starts the next load, which must read the current state. [`RangeCache::end_load`] must
     /// follow.
-    pub(super) fn begin_load(&mut self) -> Option<Load> {
+    pub(super) fn begin_load(&mut self) -> Option<RangeLoad> {
         let (grouping, due) = (self.grouping?, self.due.get_mut());
         due.retain(|(number, _)| !self.ranges.contains_key(number));
         if due.is_empty() || self.loading.is_some() {
@@ -350,11 +350,11 @@ impl RangeCache {
         let count = fits.count();
         let wanted: Vec<_> = due.drain(..count).collect();
         self.loading = Some(wanted.iter().map(|(number, _)| (*number, Vec::new())).collect());
-        Some(Load { grouping, wanted })
+        Some(RangeLoad { grouping, wanted })
     }
 
     /// Caches the loaded ranges, after applying the changes made during the load.
-    pub(super) fn end_load(&mut self, loaded: Loaded) {
+    pub(super) fn end_load(&mut self, loaded: LoadedRanges) {
         let mut loading = self.loading.take().unwrap_or_default();
         self.loading_bytes = 0;
         for (number, mut range) in loaded {

@@ -7,10 +7,10 @@
 
 use std::sync::Arc;
 
-use super::base::Base;
+use super::base::DiskTree;
 use super::view::DiskView;
 use super::{DiskEngine, is_gone, merge};
-use crate::engine::{Deferral, Engine, EngineError, Found, Reader, View, Visitor};
+use crate::engine::{DeferReason, Engine, EngineError, FoundValue, Reader, View, Visitor};
 use crate::gaps::KnownGaps;
 use crate::read_only::CopyState;
 use crate::way::Direction;
@@ -19,7 +19,7 @@ pub(super) struct DiskCopy {
     overlays: Overlays,
     /// Serves reads in place of the engine, including reads from the disk.
     view: DiskView,
-    base: Arc<Base>,
+    base: Arc<DiskTree>,
 }
 
 /// The records that can be read without disk access.
@@ -54,7 +54,7 @@ impl Overlays {
         visitor: Visitor<'_>,
     ) -> Result<(), EngineError> {
         if !self.is_all {
-            return Err(Deferral::NotInMemory.into());
+            return Err(DeferReason::NotInMemory.into());
         }
         let layers: Vec<_> = self.layers.iter().map(|layer| &**layer as &dyn Reader).collect();
         let found = self.gaps.visit_around(way, range, |from, to, trail| {
@@ -66,13 +66,13 @@ impl Overlays {
 }
 
 impl Reader for Overlays {
-    fn get(&self, key: &[u8]) -> Result<Option<Found<'_>>, EngineError> {
+    fn get(&self, key: &[u8]) -> Result<Option<FoundValue<'_>>, EngineError> {
         for layer in &self.layers {
             if let Some(found) = layer.get(key)? {
                 return Ok(Some(found).filter(|value| !is_gone(value)));
             }
         }
-        if self.is_all { Ok(None) } else { Err(Deferral::NotInMemory.into()) }
+        if self.is_all { Ok(None) } else { Err(DeferReason::NotInMemory.into()) }
     }
 
     fn visit(&self, from: &[u8], to: &[u8], visitor: Visitor<'_>) -> Result<(), EngineError> {
@@ -85,7 +85,7 @@ impl Reader for Overlays {
 }
 
 impl Reader for DiskCopy {
-    fn get(&self, key: &[u8]) -> Result<Option<Found<'_>>, EngineError> {
+    fn get(&self, key: &[u8]) -> Result<Option<FoundValue<'_>>, EngineError> {
         self.view.get(key)
     }
 

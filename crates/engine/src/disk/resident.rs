@@ -4,36 +4,36 @@
 use std::cell::{Cell, RefCell};
 
 use super::cache::RecordCache;
-use super::held::HeldRecords;
-use super::marks::{Mark, Marks};
+use super::held::PinnedRecords;
+use super::marks::{KeyMark, MarkTable};
 use super::ranges::RangeCache;
 use super::{is_gone, merge};
-use crate::engine::{Deferral, EngineError, Found, Reader, Replaced, Visitor};
+use crate::engine::{DeferReason, EngineError, FoundValue, OldRecord, Reader, Visitor};
 use crate::gaps::Gaps;
 use crate::memory::MemoryEngine;
 use crate::way::Direction;
-use crate::work::{Fetched, Prefetch};
+use crate::work::{FetchResult, Prefetch};
 
 /// The in-memory layers, which can be read without disk access.
-pub(super) struct Resident {
+pub(super) struct MemoryLayers {
     pub(super) cache: RecordCache,
     pub(super) ranges: RangeCache,
-    pub(super) marks: Marks,
+    pub(super) marks: MarkTable,
     pub(super) recent: MemoryEngine,
     pub(super) flushing: Option<MemoryEngine>,
-    pub(super) held: HeldRecords,
+    pub(super) held: PinnedRecords,
     pub(super) base_is_empty: Cell<bool>,
     /// Ranges that have no records in these layers or in the tree.
     pub(super) gaps: RefCell<Gaps>,
 }
 
-impl Reader for Resident {
-    fn get(&self, key: &[u8]) -> Result<Option<Found<'_>>, EngineError> {
+impl Reader for MemoryLayers {
+    fn get(&self, key: &[u8]) -> Result<Option<FoundValue<'_>>, EngineError> {
         if let Some(range) = self.ranges.of_key(key) {
             return Ok(range.get(key));
         }
         if let Some(known) = self.cache.get(key) {
-            return Ok(known.as_ref().map(Found::Lent));
+            return Ok(known.as_ref().map(FoundValue::Lent));
         }
         match self.recent.get(key)? {
             Some(found) => Ok(Some(found).filter(|value| !is_gone(value))),
@@ -50,7 +50,7 @@ impl Reader for Resident {
     }
 }
 
-impl Resident {
+impl MemoryLayers {
     fn visit_either(
         &self,
         way: Direction,
@@ -63,7 +63,7 @@ impl Resident {
         }
         if !self.base_is_empty.get() {
             self.ranges.miss(range.0);
-            return Err(Deferral::NotInMemory.into());
+            return Err(DeferReason::NotInMemory.into());
         }
         let layers: Vec<_> = self.layers().map(|layer| layer as &dyn Reader).collect();
         let known = self.gaps.borrow().known();
@@ -74,24 +74,24 @@ impl Resident {
         Ok(())
     }
 
-    fn below_recent(&self, key: &[u8]) -> Result<Option<Found<'_>>, EngineError> {
+    fn below_recent(&self, key: &[u8]) -> Result<Option<FoundValue<'_>>, EngineError> {
         if let Some(flushing) = &self.flushing
             && let Some(found) = flushing.get(key)?
         {
             return Ok(Some(found).filter(|value| !is_gone(value)));
         }
         if let Some(held) = self.held.get(key) {
-            return Ok(held.as_ref().map(Found::Lent));
+            return Ok(held.as_ref().map(FoundValue::Lent));
         }
         if self.base_is_empty.get() {
             return Ok(None);
         }
         self.ranges.miss(key);
-        Err(Deferral::NotInMemory.into())
+        Err(DeferReason::NotInMemory.into())
     }
 
     /// Records the gaps that `fetched` discovered, and counts its reads as range cache misses.
-    pub(super) fn learn_from(&mut self, fetched: &mut Fetched) {
+    pub(super) fn learn_from(&mut self, fetched: &mut FetchResult) {
         fetched.records.iter().for_each(|(key, _)| self.ranges.miss(key));
         fetched.ranges.iter().for_each(|range| self.ranges.miss(&range.from));
         if let Some(gaps) = fetched.gaps.take() {
@@ -113,12 +113,12 @@ impl Resident {
 
     /// Returns what a write needs to know about the record of `key` before replacing or removing
     /// it.
-    pub(super) fn replaced(&self, key: &[u8]) -> Result<Replaced<'_>, EngineError> {
+    pub(super) fn replaced(&self, key: &[u8]) -> Result<OldRecord<'_>, EngineError> {
         if let Some(range) = self.ranges.of_key(key) {
             return Ok(range.get(key).into());
         }
         if let Some(known) = self.cache.get(key) {
-            return Ok(known.as_ref().map(Found::Lent).into());
+            return Ok(known.as_ref().map(FoundValue::Lent).into());
         }
         // Order matters: only the overlay knows the changes of the open batch. (When there is no
         // tree below, the overlay has no markers for deleted records, and knows everything.)
@@ -126,12 +126,12 @@ impl Resident {
             return Ok(Some(found).filter(|value| !is_gone(value)).into());
         }
         if self.base_is_empty.get() {
-            return self.below_recent(key).map(Replaced::from);
+            return self.below_recent(key).map(OldRecord::from);
         }
         match self.marks.of(key) {
-            Some(Mark::Plain) => Ok(Replaced::Plain),
-            Some(Mark::Absent) => Ok(Replaced::Absent),
-            None => self.below_recent(key).map(Replaced::from),
+            Some(KeyMark::Plain) => Ok(OldRecord::Plain),
+            Some(KeyMark::Absent) => Ok(OldRecord::Absent),
+            None => self.below_recent(key).map(OldRecord::from),
         }
     }
 

@@ -20,8 +20,8 @@ use std::path::Path;
 
 use super::*;
 use crate::factory::EngineFactory;
-use crate::testing::Attended;
 use crate::testing::MirrorEngine;
+use crate::testing::ThreadedEngine;
 use crate::testing::suite;
 use crate::work::WorkKind;
 
@@ -31,9 +31,9 @@ type Model = BTreeMap<Vec<u8>, Bytes>;
 const SMALL: DiskOptions = DiskOptions { cache_bytes: 64 * 1024, flush_bytes: 48 * 1024 };
 
 /// Creates fresh engines, each in a temporary directory that is removed when this value is dropped.
-struct Dirs(Vec<tempfile::TempDir>);
+struct TempEngines(Vec<tempfile::TempDir>);
 
-impl Dirs {
+impl TempEngines {
     fn next(&mut self) -> &Path {
         self.0.push(tempfile::tempdir().unwrap());
         self.0.last().unwrap().path()
@@ -54,27 +54,27 @@ fn fresh(dir: &Path, options: DiskOptions) -> Box<dyn Engine> {
 
 #[test]
 fn the_contract_holds_with_the_work_done_at_once() {
-    let mut dirs = Dirs(Vec::new());
-    suite::check(&mut || Box::new(Attended::inline(fresh(dirs.next(), SMALL))));
+    let mut dirs = TempEngines(Vec::new());
+    suite::check(&mut || Box::new(ThreadedEngine::inline(fresh(dirs.next(), SMALL))));
 }
 
 #[test]
 fn the_contract_holds_with_the_work_done_by_threads() {
-    let mut dirs = Dirs(Vec::new());
-    suite::check(&mut || Box::new(Attended::threaded(fresh(dirs.next(), SMALL))));
+    let mut dirs = TempEngines(Vec::new());
+    suite::check(&mut || Box::new(ThreadedEngine::threaded(fresh(dirs.next(), SMALL))));
 }
 
 #[test]
 fn the_contract_holds_while_a_state_is_filled() {
-    let mut dirs = Dirs(Vec::new());
-    suite::check(&mut || Box::new(Attended::inline(filling(dirs.next(), SMALL))));
+    let mut dirs = TempEngines(Vec::new());
+    suite::check(&mut || Box::new(ThreadedEngine::inline(filling(dirs.next(), SMALL))));
 }
 
 #[test]
 fn the_contract_holds_when_nothing_is_ever_flushed() {
-    let mut dirs = Dirs(Vec::new());
+    let mut dirs = TempEngines(Vec::new());
     let large = DiskOptions { cache_bytes: 64 * 1024, ..DiskOptions::default() };
-    suite::check(&mut || Box::new(Attended::inline(fresh(dirs.next(), large))));
+    suite::check(&mut || Box::new(ThreadedEngine::inline(fresh(dirs.next(), large))));
 }
 
 fn content(reader: &dyn Reader) -> Result<Model, EngineError> {
@@ -109,7 +109,7 @@ fn fill(engine: &mut dyn Engine) -> Model {
 }
 
 fn sealed(dir: &Path) -> (Box<dyn Engine>, Model) {
-    let mut engine = Attended::inline(fresh(dir, SMALL));
+    let mut engine = ThreadedEngine::inline(fresh(dir, SMALL));
     let model = fill(&mut engine);
     engine.seal(b"").unwrap();
     (engine.into_inner(), model)
@@ -118,7 +118,7 @@ fn sealed(dir: &Path) -> (Box<dyn Engine>, Model) {
 #[test]
 fn keys_longer_than_the_tree_takes_keep_their_order() {
     let dir = tempfile::tempdir().unwrap();
-    let engine = Attended::inline(fresh(dir.path(), SMALL));
+    let engine = ThreadedEngine::inline(fresh(dir.path(), SMALL));
     let mut both = MirrorEngine::new(engine, MemoryEngine::new());
     let head = vec![b'h'; wire::HEAD_BYTES];
     let key = |tail: &[u8]| [head.as_slice(), tail].concat();

@@ -4,25 +4,25 @@
 use std::sync::Arc;
 
 use super::DiskEngine;
-use super::base::{Changes, Compacted, Compaction, TreeStats};
+use super::base::{Changes, Compaction, CompactionResult, TreeStats};
 use super::cache::RecordCache;
 use super::errors::is_full;
-use super::marks::Marks;
-use super::ranges::Loaded;
+use super::marks::MarkTable;
+use super::ranges::LoadedRanges;
 use super::throttle::{RUNS_THROTTLED, Throttle};
 use super::waste::LoadLevel;
 use super::wire::Meta;
 use crate::engine::{Engine, EngineError};
-use crate::memory::{MemoryEngine, Reclaim};
+use crate::memory::{MemoryEngine, ReclaimQueue};
 use crate::work::{Work, WorkKind};
 
 /// The result of a piece of work.
 pub(super) enum Outcome {
     Flushed(Result<bool, EngineError>),
-    Compacted(Result<Compacted, EngineError>),
+    Compacted(Result<CompactionResult, EngineError>),
     /// The result of reopening the tree, which is false if readers prevented it.
     Reopened(Result<bool, EngineError>),
-    Loaded(Result<Loaded, EngineError>),
+    Loaded(Result<LoadedRanges, EngineError>),
 }
 
 /// The result, and the size of the tree after work that may have changed it.
@@ -40,14 +40,14 @@ pub(super) struct RunningWork {
 pub(super) struct DueWork {
     pub(super) flush: bool,
     pub(super) compaction: bool,
-    pub(super) reopening: Reopening,
+    pub(super) reopening: ReopenState,
     /// Tombstones are purged as soon as this index is durable.
     pub(super) purge_from: Option<u64>,
 }
 
 /// Whether the tree must be closed and opened again.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(super) enum Reopening {
+pub(super) enum ReopenState {
     #[default]
     No,
     Now,
@@ -57,7 +57,7 @@ pub(super) enum Reopening {
 
 /// The state kept between calls of [`crate::Background::tidy`], which come once a second.
 #[derive(Debug, Default)]
-pub(super) struct Clock {
+pub(super) struct TickState {
     /// The number of calls since the last flush that was triggered by a full overlay.
     quiet: u32,
     /// The applied index at the last estimate of how much a flush would free.
@@ -189,7 +189,7 @@ impl DiskEngine {
     }
 
     fn leave_work(&mut self) -> Option<Work> {
-        let at = self.garbage.iter().position(Reclaim::is_alone)?;
+        let at = self.garbage.iter().position(ReclaimQueue::is_alone)?;
         let garbage = self.garbage.swap_remove(at);
         Some(Work::new(WorkKind::Flush, move || garbage.finish()))
     }
@@ -207,7 +207,7 @@ impl DiskEngine {
         let resident = &mut self.resident;
         let cache =
             std::mem::replace(&mut resident.cache, RecordCache::new(new.record_cache_bytes()));
-        let marks = std::mem::replace(&mut resident.marks, Marks::new(new.marks_bytes()));
+        let marks = std::mem::replace(&mut resident.marks, MarkTable::new(new.marks_bytes()));
         self.replaced.push((cache, marks));
         resident.ranges.resize(new.range_cache_bytes());
         self.base.limit_filters(new.filter_bytes());
@@ -259,7 +259,7 @@ impl DiskEngine {
             }
             Err(EngineError::Io(error)) if is_full(error.kind()) => {
                 (self.space.full, self.space.waits) = (true, true);
-                self.wanted.reopening = Reopening::Now;
+                self.wanted.reopening = ReopenState::Now;
                 Ok(false)
             }
             Err(error) => Err(error),
@@ -267,8 +267,8 @@ impl DiskEngine {
     }
 
     pub(super) fn next_work(&mut self) -> Option<Work> {
-        if self.wanted.reopening == Reopening::Now && !self.busy.flush && !self.busy.compact {
-            self.wanted.reopening = Reopening::No;
+        if self.wanted.reopening == ReopenState::Now && !self.busy.flush && !self.busy.compact {
+            self.wanted.reopening = ReopenState::No;
             return Some(self.reopen_work());
         }
         if let Some(work) = self.leave_work().or_else(|| self.range_work()) {
@@ -320,7 +320,8 @@ impl DiskEngine {
                     // A living view keeps the tree open. The flush need not wait for that: files of
                     // a failed flush have other names than those of the next one, or are written
                     // again before any manifest names them.
-                    self.wanted.reopening = if result? { Reopening::No } else { Reopening::Later };
+                    self.wanted.reopening =
+                        if result? { ReopenState::No } else { ReopenState::Later };
                 }
             }
         }
@@ -329,8 +330,8 @@ impl DiskEngine {
 
     pub(super) fn want_checkpoint(&mut self) {
         self.wanted.flush = true;
-        if self.wanted.reopening == Reopening::Later {
-            self.wanted.reopening = Reopening::Now;
+        if self.wanted.reopening == ReopenState::Later {
+            self.wanted.reopening = ReopenState::Now;
         }
         // Restart compaction, which has stopped if it found the disk full. Otherwise, with many
         // sorted runs, flushes would wait for it forever.

@@ -6,12 +6,12 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::below::DiskScan;
-use super::pin::Pin;
+use super::pin::PinnedTree;
 use super::{is_gone, merge};
-use crate::engine::{EngineError, Found, Reader, Step, View, Visitor, count_visited};
+use crate::engine::{EngineError, FoundValue, Reader, Step, View, Visitor, count_visited};
 use crate::gaps::{self, Gap, KnownGaps};
 use crate::way::Direction;
-use crate::work::{Fetched, FetchedRange};
+use crate::work::{FetchResult, FetchedRange};
 
 /// The maximum number of records, and of their bytes, remembered for [`View::take_fetched`].
 const FETCHED_MAX: usize = 4096;
@@ -21,7 +21,7 @@ const FETCHED_BYTES_MAX: usize = 8 * 1024 * 1024;
 pub(super) struct DiskView {
     /// Views of the overlays, newest first.
     layers: Vec<Box<dyn View>>,
-    pin: Pin,
+    pin: PinnedTree,
     applied: u64,
     epoch: u64,
     fetched: RefCell<(Vec<Read>, usize)>,
@@ -40,7 +40,7 @@ type Read = (Box<[u8]>, Option<Bytes>);
 impl DiskView {
     pub(super) fn new(
         layers: Vec<Box<dyn View>>,
-        pin: Pin,
+        pin: PinnedTree,
         (applied, epoch): (u64, u64),
         known: KnownGaps,
         counted: Arc<()>,
@@ -81,7 +81,7 @@ impl DiskView {
 
     fn visit_either(
         &self,
-        pin: &Pin,
+        pin: &PinnedTree,
         way: Direction,
         range: (&[u8], &[u8]),
         visitor: Visitor<'_>,
@@ -113,7 +113,7 @@ impl DiskView {
 }
 
 impl Reader for DiskView {
-    fn get(&self, key: &[u8]) -> Result<Option<Found<'_>>, EngineError> {
+    fn get(&self, key: &[u8]) -> Result<Option<FoundValue<'_>>, EngineError> {
         for layer in &self.layers {
             if let Some(found) = layer.get(key)? {
                 return Ok(Some(found).filter(|value| !is_gone(value)));
@@ -121,7 +121,7 @@ impl Reader for DiskView {
         }
         let value = self.pin.get(key)?;
         self.remember(key, value.as_ref());
-        Ok(value.map(Found::Given))
+        Ok(value.map(FoundValue::Given))
     }
 
     fn visit(&self, from: &[u8], to: &[u8], visitor: Visitor<'_>) -> Result<(), EngineError> {
@@ -149,11 +149,11 @@ impl View for DiskView {
         self.ranges.get_or_insert_default();
     }
 
-    fn take_fetched(&mut self) -> Fetched {
+    fn take_fetched(&mut self) -> FetchResult {
         let (records, _) = std::mem::take(self.fetched.get_mut());
         let ranges = self.ranges.as_mut().map(|ranges| std::mem::take(ranges.get_mut()).0);
         let gaps = std::mem::take(self.found.get_mut());
-        Fetched {
+        FetchResult {
             epoch: self.epoch,
             records,
             ranges: ranges.unwrap_or_default(),

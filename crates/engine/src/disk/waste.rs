@@ -45,7 +45,7 @@ const STALE_PART: u64 = 4;
 
 /// An estimate of the disk space that compaction can reclaim.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Waste {
+pub(super) struct GarbageEstimate {
     /// An estimate of the bytes that flushes have replaced or deleted since all tables were merged.
     pub(super) suspected: u64,
     /// Value files with enough unused bytes to be removed or rewritten, each with its unused bytes,
@@ -75,7 +75,7 @@ impl TreeSize {
     }
 }
 
-impl Waste {
+impl GarbageEstimate {
     /// Estimates the garbage in a tree that was just opened, whose flush history is unknown. Each
     /// unmerged record may have replaced another record. If merging is expensive, only tombstones
     /// are counted.

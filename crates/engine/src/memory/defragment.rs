@@ -3,7 +3,7 @@
 //! An allocator can release a page only when the page is entirely unused. After many deletions, a
 //! few records can pin many pages. Reallocating those records packs them into fewer pages.
 
-use super::key::Probe;
+use super::key::SearchKey;
 use super::node::{Node, SharedNode, TreeAccounting, own};
 
 /// One step of a pass over the tree.
@@ -26,7 +26,7 @@ impl Step {
     pub(super) fn run(
         &mut self,
         node: &mut SharedNode,
-        from: &Probe<'_>,
+        from: &SearchKey<'_>,
         books: &mut TreeAccounting,
     ) -> Option<Vec<u8>> {
         let moved = match own(node, books) {

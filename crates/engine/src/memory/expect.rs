@@ -9,11 +9,11 @@
 use std::hint::black_box;
 
 use super::heads::RoughPosition;
-use super::inner::Inner;
-use super::key::Probe;
+use super::inner::InnerNode;
+use super::key::SearchKey;
 use super::leaf::Leaf;
 use super::node::{Node, SharedNode};
-use super::path::{Path, Paths};
+use super::path::{Path, PathCache};
 use super::prefetch::{Queue, Region};
 use super::sizes::LEAF_MAX;
 
@@ -25,10 +25,10 @@ const LEAD: usize = 3;
 /// The state of one lookup in progress.
 #[derive(Debug)]
 struct Lookup<'a> {
-    probe: Probe<'a>,
+    probe: SearchKey<'a>,
     node: &'a Node,
     /// The node's parent, and the node's index in that parent.
-    parent: Option<(&'a Inner, usize)>,
+    parent: Option<(&'a InnerNode, usize)>,
     /// Where the key belongs in the inner node.
     spot: RoughPosition<'a>,
     path: Path,
@@ -56,7 +56,7 @@ impl<'a> Lookup<'a> {
 }
 
 /// Prefetches what looking up `keys` below `root` will touch.
-pub(super) fn expect(root: &Node, keys: &[&[u8]], paths: &Paths, queue: &Queue) {
+pub(super) fn expect(root: &Node, keys: &[&[u8]], paths: &PathCache, queue: &Queue) {
     for keys in keys.chunks(WIDTH) {
         at_leaves(root, keys.iter().copied(), paths, |ways| {
             for way in &mut *ways {
@@ -80,7 +80,7 @@ pub(super) fn expect(root: &Node, keys: &[&[u8]], paths: &Paths, queue: &Queue) 
 
 /// Prefetches the memory that [`super::visit::nth`] will touch for each pair of a start key and a
 /// number of records to skip, and the memory that removing the found record will move.
-pub(super) fn expect_nth(root: &Node, places: &[(&[u8], usize)], paths: &Paths, queue: &Queue) {
+pub(super) fn expect_nth(root: &Node, places: &[(&[u8], usize)], paths: &PathCache, queue: &Queue) {
     for places in places.chunks(WIDTH) {
         at_leaves(root, places.iter().map(|(from, _)| *from), paths, |ways| {
             let prefetch = |ways: &[Lookup<'_>], nth: usize| {
@@ -136,7 +136,7 @@ fn leaves_for(records: usize) -> usize {
 fn at_leaves<'a>(
     root: &'a Node,
     mut keys: impl ExactSizeIterator<Item = &'a [u8]>,
-    paths: &Paths,
+    paths: &PathCache,
     finish: impl FnOnce(&mut [Lookup<'a>]),
 ) {
     let count = keys.len();
@@ -145,7 +145,7 @@ fn at_leaves<'a>(
         return;
     }
     let mut ways: [Lookup<'_>; WIDTH] = std::array::from_fn(|_| Lookup {
-        probe: keys.next().map_or_else(Probe::default, Probe::new),
+        probe: keys.next().map_or_else(SearchKey::default, SearchKey::new),
         node: root,
         parent: None,
         spot: RoughPosition::Rank(0),

@@ -15,7 +15,7 @@
 use std::cmp::Ordering;
 use std::ops::Range;
 
-use super::key::{INLINE_BYTES_MAX, Key, Probe, Words, compare_words, head, words_padded};
+use super::key::{INLINE_BYTES_MAX, Key, KeyWords, SearchKey, compare_words, head, words_padded};
 use super::prefetch::Region;
 use super::sizes::INNER_MAX;
 
@@ -29,7 +29,7 @@ const BLOCKS: usize = INNER_MAX / BLOCK;
 const RUNS_NESTED: usize = 4;
 
 /// Resident bytes of the heads: the lines, and what is lost by aligning them.
-pub(super) const HEADS_BYTES: usize = size_of::<Lines>() + align_of::<Lines>();
+pub(super) const HEADS_BYTES: usize = size_of::<PrefixBlocks>() + align_of::<PrefixBlocks>();
 
 const _: () = assert!(INNER_MAX.is_multiple_of(BLOCK), "the last block's top stands for itself");
 const _: () = assert!(BLOCK == 8 && BLOCKS == 16, "`block_of` and `below` halve as often");
@@ -40,20 +40,20 @@ const _: () = assert!(BLOCK == 8 && BLOCKS == 16, "`block_of` and `below` halve 
 /// of separator `n`, padded with zeros. So heads are in ascending order, and of two different heads
 /// the smaller one has the smaller separator.
 #[derive(Clone, Debug)]
-pub(super) struct Heads {
+pub(super) struct KeyPrefixes {
     common: usize,
     len: usize,
     /// The separators' common prefix, which can be compared without reading a separator.
     beginning: CommonPrefix,
-    lines: Box<Lines>,
+    lines: Box<PrefixBlocks>,
     /// The longest run of equal heads, if it is long enough to help.
-    run: Option<Box<Run>>,
+    run: Option<Box<TieRun>>,
 }
 
 /// The heads, in blocks of one cache line. Slots after the last head hold the maximum value.
 #[derive(Clone, Debug)]
 #[repr(align(64))]
-struct Lines {
+struct PrefixBlocks {
     /// The last head of each block.
     tops: [u64; BLOCKS],
     blocks: [[u64; BLOCK]; BLOCKS],
@@ -64,13 +64,13 @@ struct Lines {
 /// several record spaces and share nothing, but the separators of one space share most of their
 /// bytes.
 #[derive(Clone, Debug)]
-struct Run {
+struct TieRun {
     start: usize,
     end: usize,
     /// The head that all separators of the run share.
     head: u64,
     /// Heads of the separators from `start` to `end`.
-    heads: Heads,
+    heads: KeyPrefixes,
 }
 
 /// A key's approximate position, as determined from the last head of each block.
@@ -80,7 +80,7 @@ pub(super) enum RoughPosition<'a> {
     Rank(usize),
     /// The block to search.
     Block {
-        heads: &'a Heads,
+        heads: &'a KeyPrefixes,
         /// The separators of `heads`.
         separators: &'a [Key],
         /// The number of the node's separators that precede `separators`.
@@ -90,14 +90,14 @@ pub(super) enum RoughPosition<'a> {
     },
 }
 
-impl Heads {
+impl KeyPrefixes {
     /// Creates an empty set of heads.
     pub(super) fn new() -> Self {
         Self {
             common: 0,
             len: 0,
             beginning: CommonPrefix::default(),
-            lines: Box::new(Lines::EMPTY),
+            lines: Box::new(PrefixBlocks::EMPTY),
             run: None,
         }
     }
@@ -150,7 +150,7 @@ impl Heads {
         self.run = if depth < RUNS_NESTED { self.longest_run(separators, depth) } else { None };
     }
 
-    fn longest_run(&self, separators: &[Key], depth: usize) -> Option<Box<Run>> {
+    fn longest_run(&self, separators: &[Key], depth: usize) -> Option<Box<TieRun>> {
         let mut longest = 0..0;
         let mut start = 0;
         for equal in self.heads().chunk_by(|a, b| a == b) {
@@ -169,7 +169,7 @@ impl Heads {
         let head = *self.heads().get(start)?;
         let mut heads = Self::new();
         heads.set_within(separators, depth + 1);
-        Some(Box::new(Run { start, end, head, heads }))
+        Some(Box::new(TieRun { start, end, head, heads }))
     }
 
     /// Copies the heads of a copied node.
@@ -182,7 +182,7 @@ impl Heads {
     }
 
     /// How many of `separators` are not above `probe`. `self` must hold the heads of `separators`.
-    pub(super) fn rank(&self, separators: &[Key], probe: &Probe<'_>) -> usize {
+    pub(super) fn rank(&self, separators: &[Key], probe: &SearchKey<'_>) -> usize {
         self.spot(separators, probe).rank(probe)
     }
 
@@ -192,7 +192,7 @@ impl Heads {
     pub(super) fn spot<'a>(
         &'a self,
         separators: &'a [Key],
-        probe: &Probe<'_>,
+        probe: &SearchKey<'_>,
     ) -> RoughPosition<'a> {
         let (mut heads, mut separators, mut before) = (self, separators, 0);
         loop {
@@ -215,7 +215,7 @@ impl Heads {
 
     /// Compares the beginning of `probe` with common bytes that are longer than a [`CommonPrefix`].
     #[inline]
-    fn compare_long(&self, separators: &[Key], probe: &Probe<'_>) -> Ordering {
+    fn compare_long(&self, separators: &[Key], probe: &SearchKey<'_>) -> Ordering {
         if self.common <= INLINE_BYTES_MAX {
             return Ordering::Equal;
         }
@@ -236,7 +236,7 @@ impl Heads {
     }
 }
 
-impl Lines {
+impl PrefixBlocks {
     const EMPTY: Self = Self { tops: [u64::MAX; BLOCKS], blocks: [[u64::MAX; BLOCK]; BLOCKS] };
 
     fn set(&mut self, heads: impl Iterator<Item = u64>) {
@@ -282,7 +282,7 @@ impl RoughPosition<'_> {
 
     /// How many separators are not above `probe`. The spot must have been found for the same probe.
     #[inline]
-    pub(super) fn rank(&self, probe: &Probe<'_>) -> usize {
+    pub(super) fn rank(&self, probe: &SearchKey<'_>) -> usize {
         let (heads, separators, before, block, wanted) = match *self {
             Self::Rank(rank) => return rank,
             Self::Block { heads, separators, before, block, wanted } => {
@@ -303,10 +303,10 @@ impl RoughPosition<'_> {
 /// The common prefix of some keys, truncated to the size of a padded key.
 #[derive(Clone, Copy, Debug, Default)]
 struct CommonPrefix {
-    /// The prefix in the word format of a [`Probe`].
-    words: Words,
+    /// The prefix in the word format of a [`SearchKey`].
+    words: KeyWords,
     /// A mask with all bits set for the bytes that the prefix covers.
-    mask: Words,
+    mask: KeyWords,
 }
 
 impl CommonPrefix {
@@ -320,7 +320,7 @@ impl CommonPrefix {
     /// Compares the first bytes of `probe` with the beginning. A probe that ends within it counts
     /// as equal if only zeros follow: its head is then zero, and whole keys are compared.
     #[inline]
-    fn compare(&self, probe: &Probe<'_>) -> Ordering {
+    fn compare(&self, probe: &SearchKey<'_>) -> Ordering {
         let (&[a, b, c, d], mask) = (probe.words(), &self.mask);
         compare_words([a & mask[0], b & mask[1], c & mask[2], d & mask[3]], self.words)
     }
@@ -377,11 +377,11 @@ mod tests {
             for len in [0, 1, 2, 3, 5, 8, 20, 60] {
                 let some: Vec<Key> =
                     keys.iter().skip(from).step_by(2).take(len).map(|key| Key::new(key)).collect();
-                let mut heads = Heads::new();
+                let mut heads = KeyPrefixes::new();
                 heads.set(&some);
                 for key in keys {
                     let expected = some.partition_point(|other| other.as_slice() <= key.as_slice());
-                    let rank = heads.rank(&some, &Probe::new(key));
+                    let rank = heads.rank(&some, &SearchKey::new(key));
                     assert_eq!(rank, expected, "{key:?} in {some:?}");
                 }
             }
@@ -400,12 +400,12 @@ mod tests {
             let mut order = Vec::from_iter(0..keys.len());
             order.sort_by_key(|index| (index + stride) * stride % 101);
             let mut separators = Vec::<Key>::new();
-            let mut heads = Heads::new();
+            let mut heads = KeyPrefixes::new();
             for key in order.into_iter().map(|index| keys[index].as_slice()) {
                 let at = separators.partition_point(|other| other.as_slice() < key);
                 separators.insert(at, Key::new(key));
                 heads.insert(&separators, at);
-                let mut expected = Heads::new();
+                let mut expected = KeyPrefixes::new();
                 expected.set(&separators);
                 assert_eq!(format!("{heads:?}"), format!("{expected:?}"), "stride {stride}");
             }

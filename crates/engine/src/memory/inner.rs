@@ -1,8 +1,8 @@
 //! Implements the B+tree's inner nodes, which hold child pointers and the separator keys between
 //! them.
 
-use super::heads::{HEADS_BYTES, Heads, RoughPosition};
-use super::key::{Key, Probe};
+use super::heads::{HEADS_BYTES, KeyPrefixes, RoughPosition};
+use super::key::{Key, SearchKey};
 use super::ledger::key_bytes;
 use super::node::{Node, SharedNode, TreeAccounting, own};
 use super::prefetch::Region;
@@ -29,11 +29,11 @@ const _: () = assert!(2 * INNER_MIN <= INNER_MERGED_MAX && INNER_MERGED_MAX < IN
 /// Invariant: `children` has one more element than `separators`. All keys below child `n` are at or
 /// above separator `n - 1` and below separator `n`. All children are equally deep.
 #[derive(Debug)]
-pub(super) struct Inner {
+pub(super) struct InnerNode {
     separators: Vec<Key>,
     children: Vec<SharedNode>,
-    /// The separators' heads, which a search compares first. See [`Heads`].
-    heads: Heads,
+    /// The separators' heads, which a search compares first. See [`KeyPrefixes`].
+    heads: KeyPrefixes,
 }
 
 /// The upper part of a node that was split, which must be inserted into the parent.
@@ -46,7 +46,7 @@ pub(super) struct Split {
     pub(super) ascending: bool,
 }
 
-impl Inner {
+impl InnerNode {
     /// A new root above the two halves of the old one.
     pub(super) fn above(left: SharedNode, split: Split) -> Self {
         let mut root = Self::new();
@@ -62,7 +62,7 @@ impl Inner {
         Self {
             separators: Vec::with_capacity(INNER_MAX),
             children: Vec::with_capacity(INNER_MAX),
-            heads: Heads::new(),
+            heads: KeyPrefixes::new(),
         }
     }
 
@@ -76,7 +76,7 @@ impl Inner {
         self.len() < INNER_MIN
     }
 
-    /// Prefetches what [`Inner::spot`] reads.
+    /// Prefetches what [`InnerNode::spot`] reads.
     #[inline]
     pub(super) fn prefetch(&self) {
         self.heads.prefetch();
@@ -85,7 +85,7 @@ impl Inner {
     /// Returns the approximate position of `probe`. Prefetches the heads that determine the exact
     /// position, and the corresponding child pointers.
     #[inline]
-    pub(super) fn spot(&self, probe: &Probe<'_>) -> RoughPosition<'_> {
+    pub(super) fn spot(&self, probe: &SearchKey<'_>) -> RoughPosition<'_> {
         let spot = self.heads.spot(&self.separators, probe);
         let ranks = spot.prefetch();
         let children = self.children.get(ranks.start..ranks.end.min(self.len()));
@@ -94,7 +94,7 @@ impl Inner {
     }
 
     /// Returns the index of the child to which `probe` belongs.
-    pub(super) fn child_at(&self, probe: &Probe<'_>) -> usize {
+    pub(super) fn child_at(&self, probe: &SearchKey<'_>) -> usize {
         self.heads.rank(&self.separators, probe)
     }
 

@@ -67,12 +67,12 @@ impl Key {
 }
 
 /// A zero-padded key as integers with the same sort order.
-pub(super) type Words = [u64; 4];
+pub(super) type KeyWords = [u64; 4];
 
 /// Compares word by word. The loop is written out, because whether `zip` is inlined depends on how
 /// the compiler divides the crate.
 #[inline]
-pub(super) fn compare_words(one: Words, other: Words) -> Ordering {
+pub(super) fn compare_words(one: KeyWords, other: KeyWords) -> Ordering {
     if one[0] != other[0] {
         one[0].cmp(&other[0])
     } else if one[1] != other[1] {
@@ -86,16 +86,16 @@ pub(super) fn compare_words(one: Words, other: Words) -> Ordering {
 
 /// A search key, prepared once per operation for the comparisons during the descent.
 #[derive(Debug, Default)]
-pub(super) struct Probe<'a> {
+pub(super) struct SearchKey<'a> {
     bytes: &'a [u8],
     /// The key's first bytes, packed eight to an integer.
     eights: [u64; 4],
     /// The first bytes again, as numbers that compare like a padded key.
-    words: Words,
+    words: KeyWords,
     hash: u64,
 }
 
-impl<'a> Probe<'a> {
+impl<'a> SearchKey<'a> {
     /// Prepares `bytes`.
     #[inline]
     pub(super) fn new(bytes: &'a [u8]) -> Self {
@@ -116,7 +116,7 @@ impl<'a> Probe<'a> {
     }
 
     /// The first [`INLINE_BYTES_MAX`] bytes of the key looked for.
-    pub(super) fn words(&self) -> &Words {
+    pub(super) fn words(&self) -> &KeyWords {
         &self.words
     }
 
@@ -220,7 +220,7 @@ fn eights(bytes: &[u8]) -> [u64; 4] {
 /// for 30 bytes. The last two overlap. That does not change the order, because the shared bytes
 /// have already compared equal.
 #[inline]
-pub(super) fn words(padded: &[u8; INLINE_BYTES_MAX]) -> Words {
+pub(super) fn words(padded: &[u8; INLINE_BYTES_MAX]) -> KeyWords {
     let word = |at: usize| {
         padded.get(at..).and_then(<[u8]>::first_chunk).map_or(0, |bytes| u64::from_be_bytes(*bytes))
     };
@@ -229,14 +229,14 @@ pub(super) fn words(padded: &[u8; INLINE_BYTES_MAX]) -> Words {
 
 /// The [`words`] of a key whose first bytes are `eights`.
 #[inline]
-fn words_of(eights: &[u64; 4]) -> Words {
+fn words_of(eights: &[u64; 4]) -> KeyWords {
     let [first, second, third, rest] = *eights;
     [first, second, third, third << 48 | rest >> 16]
 }
 
 /// The [`words`] of the first bytes of `key`.
 #[inline]
-pub(super) fn words_padded(key: &[u8]) -> Words {
+pub(super) fn words_padded(key: &[u8]) -> KeyWords {
     words_of(&eights(key))
 }
 
@@ -268,7 +268,7 @@ mod tests {
     fn probes_compare_as_their_bytes_do() {
         for a in samples() {
             for b in samples() {
-                let (probe, key) = (Probe::new(&a), Key::new(&b));
+                let (probe, key) = (SearchKey::new(&a), Key::new(&b));
                 assert_eq!(probe.compare(&key), a.cmp(&b), "{a:?} {b:?}");
             }
         }
@@ -278,10 +278,14 @@ mod tests {
     fn the_words_of_a_probe_are_those_of_the_padded_key() {
         for len in 0..40 {
             let key: Vec<u8> = (1..).take(len).collect();
-            assert_eq!(*Probe::new(&key).words(), words(&pad(&key)), "{len} bytes");
+            assert_eq!(*SearchKey::new(&key).words(), words(&pad(&key)), "{len} bytes");
             assert_eq!(words_padded(&key), words(&pad(&key)), "{len} bytes");
             for at in 0..40 {
-                assert_eq!(Probe::new(&key).head(at), head(&key, at), "{len} bytes, from {at} on");
+                assert_eq!(
+                    SearchKey::new(&key).head(at),
+                    head(&key, at),
+                    "{len} bytes, from {at} on"
+                );
             }
         }
     }

@@ -2,14 +2,14 @@
 
 use super::cells::Cells;
 use super::fingerprint::Fingerprints;
-use super::key::{Key, Probe};
+use super::key::{Key, SearchKey};
 use super::node::{Node, TreeAccounting};
 use super::prefetch::Region;
 use super::sizes::{ALLOCATION_BYTES, LEAF_MAX};
 use super::tombstone::GONE;
 use super::value::{NewValue, Value};
 use super::values::Values;
-use crate::engine::Found;
+use crate::engine::FoundValue;
 
 /// A deletion that leaves fewer records than this merges or refills the leaf. Well below half, so
 /// that alternating deletes and puts do not merge and split all the time.
@@ -84,14 +84,14 @@ impl Leaf {
 
     /// Returns the index of the record that matches `probe`.
     #[inline]
-    pub(super) fn find(&self, probe: &Probe<'_>) -> Option<usize> {
+    pub(super) fn find(&self, probe: &SearchKey<'_>) -> Option<usize> {
         self.prints.find(probe.fingerprint(), |at| self.cells.is_at(at, probe.as_slice()))
     }
 
     /// Returns the likely index of `probe`, which is the first record with the same fingerprint,
     /// without reading any key.
     #[inline]
-    pub(super) fn guess(&self, probe: &Probe<'_>) -> Option<usize> {
+    pub(super) fn guess(&self, probe: &SearchKey<'_>) -> Option<usize> {
         self.prints.find(probe.fingerprint(), |at| at < self.len())
     }
 
@@ -117,11 +117,11 @@ impl Leaf {
 
     /// The value at `at`.
     #[inline]
-    pub(super) fn value(&self, at: usize) -> Found<'_> {
+    pub(super) fn value(&self, at: usize) -> FoundValue<'_> {
         match self.values.get(at) {
             Some(value) => value.lend(),
-            None if self.cells.is_tombstone(at) => Found::Lent(&GONE),
-            None => Found::Small(self.cells.value(at)),
+            None if self.cells.is_tombstone(at) => FoundValue::Lent(&GONE),
+            None => FoundValue::Small(self.cells.value(at)),
         }
     }
 
@@ -172,7 +172,7 @@ impl Leaf {
     /// its upper part is returned.
     pub(super) fn insert(
         &mut self,
-        probe: &Probe<'_>,
+        probe: &SearchKey<'_>,
         value: NewValue<'_>,
         books: &mut TreeAccounting,
     ) -> Option<Self> {
@@ -290,7 +290,7 @@ impl Leaf {
     fn insert_at(
         &mut self,
         at: usize,
-        probe: &Probe<'_>,
+        probe: &SearchKey<'_>,
         value: NewValue<'_>,
         books: &mut TreeAccounting,
     ) {

@@ -13,7 +13,7 @@ pub(super) fn key_bytes(key: &Key) -> u64 {
 
 /// The statistics of one tree.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct Ledger {
+pub(super) struct TreeCounters {
     /// Records in the tree.
     pub(super) records: u64,
     /// Lengths of all keys and values.
@@ -28,7 +28,7 @@ pub(super) struct Ledger {
     pub(super) value_bytes: u64,
 }
 
-impl Ledger {
+impl TreeCounters {
     /// Counts new content of a leaf. `bytes` is the size of the key and any inline value, and
     /// `apart` is a separately allocated value.
     #[inline]
@@ -37,7 +37,7 @@ impl Ledger {
         self.value_bytes += apart.map_or(0, Value::resident_bytes);
     }
 
-    /// The reverse of [`Ledger::added`].
+    /// The reverse of [`TreeCounters::added`].
     #[inline]
     pub(super) fn removed(&mut self, bytes: usize, apart: Option<&Value>) {
         self.payload_bytes -= (bytes + apart.map_or(0, Value::len)) as u64;

@@ -1,11 +1,11 @@
 //! Defines the B+tree's nodes, which the live tree shares with its views and copies on write.
 
-use super::inner::Inner;
+use super::inner::InnerNode;
 use super::key::Key;
 use super::leaf::Leaf;
-use super::ledger::{Ledger, key_bytes};
+use super::ledger::{TreeCounters, key_bytes};
 use super::prefetch::Region;
-use super::reclaim::Reclaim;
+use super::reclaim::ReclaimQueue;
 use super::value::Value;
 
 /// A reference-counted node. This `Arc` has no weak references, so a plain load tells whether there
@@ -19,7 +19,7 @@ pub(super) enum Node {
     /// A leaf, which holds records.
     Leaf(Leaf),
     /// An inner node, which holds child nodes.
-    Inner(Inner),
+    Inner(InnerNode),
 }
 
 impl Node {
@@ -76,9 +76,9 @@ fn replace_by_copy(node: &mut SharedNode, books: &mut TreeAccounting) {
 #[derive(Debug)]
 pub(super) struct TreeAccounting {
     /// The statistics of the live tree.
-    pub(super) live: Ledger,
+    pub(super) live: TreeCounters,
     /// Nodes and values that the live tree has dropped.
-    pub(super) reclaim: Reclaim,
+    pub(super) reclaim: ReclaimQueue,
 }
 
 impl TreeAccounting {

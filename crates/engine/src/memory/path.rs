@@ -70,13 +70,13 @@ pub(super) fn finger_hash(key: &[u8]) -> u64 {
 /// A hash table of the paths to recently prefetched or used keys. A free slot has the hash 0, so a
 /// key with that hash gets a wrong path, which the caller detects.
 #[derive(Debug)]
-pub(super) struct Paths {
+pub(super) struct PathCache {
     by_key: Box<[Cell<(u64, Path)>]>,
     /// The path to the most recently located leaf, which helps with keys that arrive in order.
     pub(super) last: Cell<Path>,
 }
 
-impl Paths {
+impl PathCache {
     /// Creates a small, empty table.
     pub(super) fn new() -> Self {
         Self::with_places(FIRST_PATHS)

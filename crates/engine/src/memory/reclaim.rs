@@ -2,25 +2,26 @@
 //! size is accounted for immediately.
 //!
 //! Freeing a large tree at once would stall the engine for a tenth of a second or more. So the last
-//! reference to a node is queued instead of dropped, and [`Reclaim::work`] frees the node's
+//! reference to a node is queued instead of dropped, and [`ReclaimQueue::work`] frees the node's
 //! children and values one at a time.
 //!
-//! Invariant: every owner of a node gives it up through [`Reclaim::release`]. With [`last_owner`],
-//! exactly one owner notices that it was the last, even if the owners are on different threads.
+//! Invariant: every owner of a node gives it up through [`ReclaimQueue::release`]. With
+//! [`last_owner`], exactly one owner notices that it was the last, even if the owners are on
+//! different threads.
 
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use triomphe::UniqueArc;
 
-use super::ledger::Ledger;
+use super::ledger::TreeCounters;
 use super::node::{Node, SharedNode};
 
 /// A value of this length counts as a step of its own, and so does each further part of this
 /// length: the allocator returns large buffers to the kernel page by page.
 const STEP_BYTES: usize = 16 * 1024;
 
-/// Steps of [`Reclaim::finish`] between two calls of [`settle_allocator`].
+/// Steps of [`ReclaimQueue::finish`] between two calls of [`settle_allocator`].
 const STEPS: usize = 64;
 
 /// Larger than any chunk that the system's allocator keeps in a thread cache or a small bin.
@@ -32,7 +33,7 @@ const LARGE_BYTES: usize = 4096;
 /// what the old one has left behind. When the last user is dropped, everything in the queue is
 /// freed at once.
 #[derive(Clone, Debug, Default)]
-pub struct Reclaim(Arc<Shared>);
+pub struct ReclaimQueue(Arc<Shared>);
 
 #[derive(Debug, Default)]
 struct Shared {
@@ -47,7 +48,7 @@ struct Shared {
     value_bytes: AtomicI64,
 }
 
-impl Reclaim {
+impl ReclaimQueue {
     /// An empty queue.
     #[must_use]
     pub fn new() -> Self {
@@ -80,7 +81,7 @@ impl Reclaim {
     }
 
     /// Counts a whole tree that is no longer live.
-    pub(super) fn hold_tree(&self, tree: &Ledger) {
+    pub(super) fn hold_tree(&self, tree: &TreeCounters) {
         self.0.nodes.fetch_add(tree.nodes(), Ordering::Relaxed);
         self.0.node_bytes.fetch_add(tree.node_bytes(), Ordering::Relaxed);
         self.hold_value(tree.value_bytes);
@@ -176,8 +177,8 @@ fn last_owner(node: SharedNode) -> Option<Node> {
 ///
 /// glibc keeps small freed chunks (here: the counters of shared values) apart. It merges *all* of
 /// them at some later call that asks for a large chunk or frees one, and after a million freed
-/// values that is a long pause. Asking for a large chunk after each call of [`Reclaim::work`] keeps
-/// the pause short. Other allocators answer at once and do nothing.
+/// values that is a long pause. Asking for a large chunk after each call of [`ReclaimQueue::work`]
+/// keeps the pause short. Other allocators answer at once and do nothing.
 fn settle_allocator() {
     drop(std::hint::black_box(Vec::<u8>::with_capacity(LARGE_BYTES)));
 }

@@ -3,13 +3,13 @@
 
 use bytes::Bytes;
 
-use super::key::{Key, Probe};
-use super::ledger::{Ledger, key_bytes};
+use super::key::{Key, SearchKey};
+use super::ledger::{TreeCounters, key_bytes};
 use super::node::{Node, SharedNode};
 use super::sizes::{INNER_MAX, LEAF_MAX};
 use super::tree::Tree;
 use super::value::NewValue;
-use super::{MemoryEngine, Reclaim};
+use super::{MemoryEngine, ReclaimQueue};
 use crate::engine::{Engine as _, Reader as _};
 use crate::testing::suite;
 
@@ -35,8 +35,8 @@ fn the_suite_for_reopening_refuses_half_a_batch() {
 }
 
 /// Walks the tree, checks its shape, and returns the statistics that the walk has found.
-fn audit(tree: &Tree) -> Ledger {
-    let mut found = Ledger::default();
+fn audit(tree: &Tree) -> TreeCounters {
+    let mut found = TreeCounters::default();
     audit_below(tree.root(), None, None, &mut found);
     assert_eq!(*tree.live(), found, "the books are what a walk finds");
     found
@@ -46,7 +46,7 @@ fn audit_below(
     node: &SharedNode,
     low: Option<&Key>,
     high: Option<&Key>,
-    found: &mut Ledger,
+    found: &mut TreeCounters,
 ) -> u32 {
     match &**node {
         Node::Leaf(leaf) => {
@@ -58,7 +58,7 @@ fn audit_below(
                 assert!(low.is_none_or(|low| low.as_slice() <= key.as_slice()));
                 assert!(high.is_none_or(|high| key.as_slice() < high.as_slice()));
                 assert!(at == 0 || leaf.key(at - 1) < key);
-                assert_eq!(leaf.find(&Probe::new(&key)), Some(at), "fingerprint");
+                assert_eq!(leaf.find(&SearchKey::new(&key)), Some(at), "fingerprint");
                 found.records += 1;
                 found.added(key.len() + leaf.cells().value(at).len(), leaf.value_apart(at));
             }
@@ -70,7 +70,7 @@ fn audit_below(
             assert!((2..=INNER_MAX).contains(&inner.len()), "{} children", inner.len());
             assert_eq!(inner.len(), separators.len() + 1);
             for (at, separator) in separators.iter().enumerate() {
-                assert_eq!(inner.child_at(&Probe::new(separator.as_slice())), at + 1, "heads");
+                assert_eq!(inner.child_at(&SearchKey::new(separator.as_slice())), at + 1, "heads");
             }
             found.key_bytes += separators.iter().map(key_bytes).sum::<u64>();
             let mut depths = inner.children(0).enumerate().map(|(at, child)| {
@@ -102,7 +102,7 @@ fn scattered(n: u64) -> u64 {
 }
 
 fn filled(count: u64, index: impl Fn(u64) -> u64) -> Tree {
-    let mut tree = Tree::new(Reclaim::new());
+    let mut tree = Tree::new(ReclaimQueue::new());
     for n in 0..count {
         tree.put(&key(index(n)), NewValue::Copied(&value(n)));
     }
@@ -135,7 +135,7 @@ fn deleting_runs_of_records_leaves_other_records_and_views_intact() {
 
 #[test]
 fn ascending_keys_fill_the_leaves() {
-    let mut tree = Tree::new(Reclaim::new());
+    let mut tree = Tree::new(ReclaimQueue::new());
     for n in 0..50_000_u64 {
         tree.put(&n.to_be_bytes(), NewValue::Copied(&value(n)));
     }
@@ -147,7 +147,7 @@ fn ascending_keys_fill_the_leaves() {
 #[test]
 fn descending_keys_fill_the_leaves_also_after_others() {
     for others in [0, 5, 20_000_u64] {
-        let mut tree = Tree::new(Reclaim::new());
+        let mut tree = Tree::new(ReclaimQueue::new());
         for n in 0..others {
             tree.put(&scattered(n).to_be_bytes(), NewValue::Copied(&value(n)));
         }
@@ -162,7 +162,7 @@ fn descending_keys_fill_the_leaves_also_after_others() {
 
 #[test]
 fn ascending_keys_before_others_fill_the_leaves_too() {
-    let mut tree = Tree::new(Reclaim::new());
+    let mut tree = Tree::new(ReclaimQueue::new());
     for n in 0..20_000_u64 {
         tree.put(&(1 << 60 | scattered(n)).to_be_bytes(), NewValue::Copied(&value(n)));
     }
@@ -196,12 +196,12 @@ fn a_leaf_holds_few_very_long_keys() {
         tree.remove(&long(n));
         tree.remove(&key(scattered(n)));
     }
-    assert_eq!(audit(&tree), Ledger { leaves: 1, ..Ledger::default() });
+    assert_eq!(audit(&tree), TreeCounters { leaves: 1, ..TreeCounters::default() });
 }
 
 #[test]
 fn a_prefix_shared_by_neighbouring_keys_is_stored_once() {
-    let mut tree = Tree::new(Reclaim::new());
+    let mut tree = Tree::new(ReclaimQueue::new());
     for n in 0..20_000 {
         let key = format!("application:tenant:session:{:08}", scattered(n) % 100_000);
         tree.put(key.as_bytes(), NewValue::Copied(b"value"));
@@ -226,7 +226,7 @@ fn a_tree_shrinks_as_its_records_go() {
             );
         }
     }
-    assert_eq!(audit(&tree), Ledger { leaves: 1, ..Ledger::default() });
+    assert_eq!(audit(&tree), TreeCounters { leaves: 1, ..TreeCounters::default() });
 }
 
 #[test]
@@ -244,7 +244,7 @@ fn deletes_in_key_order_keep_the_shape_from_either_end() {
                 audit(&tree);
             }
         }
-        assert_eq!(audit(&tree), Ledger { leaves: 1, ..Ledger::default() });
+        assert_eq!(audit(&tree), TreeCounters { leaves: 1, ..TreeCounters::default() });
     }
 }
 

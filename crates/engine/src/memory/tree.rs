@@ -4,36 +4,36 @@ use bytes::{Bytes, BytesMut};
 
 use super::defragment;
 use super::fingerprint::hash_of;
-use super::inner::{Inner, Split};
-use super::key::Probe;
+use super::inner::{InnerNode, Split};
+use super::key::SearchKey;
 use super::leaf::Leaf;
-use super::ledger::Ledger;
+use super::ledger::TreeCounters;
 use super::node::{Node, SharedNode, TreeAccounting, own};
-use super::path::{Path, Paths, finger_hash};
+use super::path::{Path, PathCache, finger_hash};
 use super::prefetch::Queue;
-use super::reclaim::Reclaim;
+use super::reclaim::ReclaimQueue;
 use super::sizes::LEAF_MAX;
 use super::value::{NewValue, SMALL_BYTES_MAX, Value};
 use super::visit::{self, Start, VisitEnd};
-use crate::engine::{EngineError, Found, Step, Visitor};
+use crate::engine::{EngineError, FoundValue, Step, Visitor};
 
 /// A persistent B+tree: cloning the root freezes it.
 #[derive(Debug)]
 pub(super) struct Tree {
     root: SharedNode,
     books: TreeAccounting,
-    paths: Paths,
+    paths: PathCache,
     /// Pending prefetches. Each get, put and remove issues the next one.
     prefetches: Queue,
 }
 
 impl Tree {
     /// An empty tree that leaves old nodes to `reclaim`.
-    pub(super) fn new(reclaim: Reclaim) -> Self {
+    pub(super) fn new(reclaim: ReclaimQueue) -> Self {
         Self {
             root: empty_root(),
             books: TreeAccounting { live: empty_ledger(), reclaim },
-            paths: Paths::new(),
+            paths: PathCache::new(),
             prefetches: Queue::new(),
         }
     }
@@ -44,12 +44,12 @@ impl Tree {
     }
 
     /// Returns the statistics of the live tree.
-    pub(super) fn live(&self) -> &Ledger {
+    pub(super) fn live(&self) -> &TreeCounters {
         &self.books.live
     }
 
     /// The queue for nodes and values that the tree no longer uses.
-    pub(super) fn reclaim(&self) -> &Reclaim {
+    pub(super) fn reclaim(&self) -> &ReclaimQueue {
         &self.books.reclaim
     }
 
@@ -73,7 +73,7 @@ impl Tree {
     }
 
     pub(super) fn nth(&self, from: &[u8], to: &[u8], before: usize) -> Option<(Vec<u8>, Bytes)> {
-        let probe = Probe::new(from);
+        let probe = SearchKey::new(from);
         let guess = self.paths.find(probe.hash());
         let is_right = |path: &Path| {
             end_of(&self.root, *path).is_some_and(|(leaf, at)| leaf.cells().is_before(at, from))
@@ -95,7 +95,7 @@ impl Tree {
     }
 
     fn start<'k>(&self, key: &'k [u8]) -> Start<'k> {
-        let probe = Probe::new(key);
+        let probe = SearchKey::new(key);
         (key, self.find_leaf(&probe, self.paths.find(probe.hash())).path)
     }
 
@@ -107,20 +107,20 @@ impl Tree {
 
     /// The value of `key`.
     #[inline]
-    pub(super) fn get(&self, key: &[u8]) -> Option<Found<'_>> {
+    pub(super) fn get(&self, key: &[u8]) -> Option<FoundValue<'_>> {
         self.prefetches.step();
         let hash = hash_of(key);
         let guess = self.paths.find(hash);
         let known = guess.and_then(|path| follow(&self.root, path, key));
         let (leaf, at) = known.or_else(|| {
-            let located = self.locate(&Probe::hashed(key, hash), guess);
+            let located = self.locate(&SearchKey::hashed(key, hash), guess);
             Some((located.leaf, located.at?))
         })?;
         Some(leaf.value(at))
     }
 
     /// As [`Tree::find_leaf`], and remembers the path for `probe`.
-    fn locate(&self, probe: &Probe<'_>, guess: Option<Path>) -> LeafPosition<'_> {
+    fn locate(&self, probe: &SearchKey<'_>, guess: Option<Path>) -> LeafPosition<'_> {
         let FoundLeaf { leaf, path, level } = self.find_leaf(probe, guess);
         let at = leaf.find(probe);
         let path = path.ending(level, at.unwrap_or(LEAF_MAX));
@@ -130,7 +130,7 @@ impl Tree {
 
     /// Finds the leaf to which `probe` belongs. `guess` is the path remembered for its hash.
     #[inline]
-    fn find_leaf(&self, probe: &Probe<'_>, guess: Option<Path>) -> FoundLeaf<'_> {
+    fn find_leaf(&self, probe: &SearchKey<'_>, guess: Option<Path>) -> FoundLeaf<'_> {
         let finger = finger_hash(probe.as_slice());
         let guess = guess.or_else(|| self.paths.find(finger));
         let known = guess.and_then(|path| covering(&self.root, path, probe));
@@ -149,7 +149,7 @@ impl Tree {
         let guess = self.paths.find(hash);
         match guess.and_then(|path| follow_sole(&mut self.root, path, key)) {
             Some((leaf, at)) => leaf.replace(at, value, &mut self.books),
-            None => self.locate_and_put(&Probe::hashed(key, hash), guess, value),
+            None => self.locate_and_put(&SearchKey::hashed(key, hash), guess, value),
         }
     }
 
@@ -163,7 +163,7 @@ impl Tree {
         }
     }
 
-    fn locate_and_put(&mut self, probe: &Probe<'_>, guess: Option<Path>, value: NewValue<'_>) {
+    fn locate_and_put(&mut self, probe: &SearchKey<'_>, guess: Option<Path>, value: NewValue<'_>) {
         let LeafPosition { path, at, .. } = self.locate(probe, guess);
         let leaf = own_leaf(&mut self.root, path, &mut self.books);
         if let Some(at) = at {
@@ -177,7 +177,7 @@ impl Tree {
                 return;
             };
             let old_root = std::mem::replace(&mut self.root, empty_root());
-            self.root = SharedNode::new(Node::Inner(Inner::above(old_root, split)));
+            self.root = SharedNode::new(Node::Inner(InnerNode::above(old_root, split)));
             self.books.live.inners += 1;
         }
     }
@@ -185,7 +185,8 @@ impl Tree {
     /// Takes the value of `key` for modification, after which the caller must put it back. A large
     /// value is moved out of the tree without a copy, unless it is shared.
     pub(super) fn take(&mut self, key: &[u8]) -> BytesMut {
-        let LeafPosition { path, at: Some(at), .. } = self.locate(&Probe::new(key), None) else {
+        let LeafPosition { path, at: Some(at), .. } = self.locate(&SearchKey::new(key), None)
+        else {
             return BytesMut::new();
         };
         let leaf = own_leaf(&mut self.root, path, &mut self.books);
@@ -209,7 +210,7 @@ impl Tree {
             return;
         }
         // Look the key up first, to avoid needlessly copying nodes that a view shares.
-        let located = self.locate(&Probe::hashed(key, hash), guess);
+        let located = self.locate(&SearchKey::hashed(key, hash), guess);
         let LeafPosition { path, at: Some(_), .. } = located else { return };
         if !self.remove_at(path, key) {
             self.remove_run(path, 1);
@@ -220,7 +221,7 @@ impl Tree {
     /// leaf is not refilled from the next leaf, whose records are about to be removed as well.
     pub(super) fn remove_all(&mut self, mut keys: &[&[u8]]) {
         while let [first, others @ ..] = keys {
-            let LeafPosition { leaf, at, path } = self.locate(&Probe::new(first), None);
+            let LeafPosition { leaf, at, path } = self.locate(&SearchKey::new(first), None);
             let Some(at) = at else {
                 keys = others;
                 continue;
@@ -254,7 +255,7 @@ impl Tree {
     }
 
     pub(super) fn defragment(&mut self, from: &[u8], bytes: usize) -> Option<Vec<u8>> {
-        defragment::Step::new(bytes).run(&mut self.root, &Probe::new(from), &mut self.books)
+        defragment::Step::new(bytes).run(&mut self.root, &SearchKey::new(from), &mut self.books)
     }
 
     /// Removes everything. O(1).
@@ -272,15 +273,15 @@ impl Drop for Tree {
 }
 
 /// The value of `key` below `root`.
-pub(super) fn get<'a>(root: &'a Node, key: &[u8]) -> Option<Found<'a>> {
-    let probe = Probe::new(key);
+pub(super) fn get<'a>(root: &'a Node, key: &[u8]) -> Option<FoundValue<'a>> {
+    let probe = SearchKey::new(key);
     let leaf = search(root, &probe).leaf;
     Some(leaf.value(leaf.find(&probe)?))
 }
 
 /// Where a visit from `key` begins below `root`.
 pub(super) fn start<'k>(root: &Node, key: &'k [u8]) -> Start<'k> {
-    (key, search(root, &Probe::new(key)).path)
+    (key, search(root, &SearchKey::new(key)).path)
 }
 
 pub(super) fn count(
@@ -312,7 +313,7 @@ struct LeafPosition<'a> {
 }
 
 /// Searches from the root down.
-fn search<'a>(root: &'a Node, probe: &Probe<'_>) -> FoundLeaf<'a> {
+fn search<'a>(root: &'a Node, probe: &SearchKey<'_>) -> FoundLeaf<'a> {
     let (mut node, mut path, mut level) = (root, Path::default(), 0);
     loop {
         match node {
@@ -328,7 +329,7 @@ fn search<'a>(root: &'a Node, probe: &Probe<'_>) -> FoundLeaf<'a> {
 
 /// The leaf at the end of `path`, if `probe` is between the nearest separators on both sides of it.
 #[inline]
-fn covering<'a>(root: &'a Node, path: Path, probe: &Probe<'_>) -> Option<FoundLeaf<'a>> {
+fn covering<'a>(root: &'a Node, path: Path, probe: &SearchKey<'_>) -> Option<FoundLeaf<'a>> {
     let (mut node, mut rest, mut level) = (root, path, 0);
     let (mut low, mut high) = (None, None);
     loop {
@@ -404,8 +405,8 @@ fn empty_root() -> SharedNode {
     SharedNode::new(Node::Leaf(Leaf::new()))
 }
 
-fn empty_ledger() -> Ledger {
-    Ledger { leaves: 1, ..Ledger::default() }
+fn empty_ledger() -> TreeCounters {
+    TreeCounters { leaves: 1, ..TreeCounters::default() }
 }
 
 /// Inserts `probe`, which must not be there, into the leaf at the end of `path`. Returns the upper
@@ -413,7 +414,7 @@ fn empty_ledger() -> Ledger {
 fn insert_below(
     node: &mut SharedNode,
     mut path: Path,
-    probe: &Probe<'_>,
+    probe: &SearchKey<'_>,
     value: NewValue<'_>,
     books: &mut TreeAccounting,
 ) -> Option<Split> {

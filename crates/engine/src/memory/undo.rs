@@ -6,7 +6,7 @@ use bytes::Bytes;
 use super::tombstone::{GONE, is_gone};
 use super::tree::Tree;
 use super::value::NewValue;
-use crate::engine::Found;
+use crate::engine::FoundValue;
 use crate::patch::Patch;
 
 /// The maximum buffer capacity that is retained for the next savepoint.
@@ -72,7 +72,7 @@ impl UndoLog {
         match tree.get(key) {
             None => self.push(key, PriorValue::Nothing, &[]),
             Some(value) if is_gone(&value) => self.push(key, PriorValue::Tombstone, &[]),
-            Some(Found::Small(value)) => self.push(key, PriorValue::Copied, value),
+            Some(FoundValue::Small(value)) => self.push(key, PriorValue::Copied, value),
             Some(value) => self.push(key, PriorValue::Shared(value.into_bytes()), &[]),
         }
     }

@@ -6,7 +6,7 @@ use triomphe::Arc;
 
 use super::prefetch::Region;
 use super::sizes::{ALLOCATION_BYTES, CELL_VALUE_BYTES_MAX, allocated};
-use crate::engine::Found;
+use crate::engine::FoundValue;
 
 /// The size limit for copied values. Longer values keep the caller's buffer. Up to this size,
 /// copying costs less than sharing through `Bytes`, which takes one more allocation that is in a
@@ -112,10 +112,10 @@ impl Value {
     }
 
     /// The value, for a reader.
-    pub(super) fn lend(&self) -> Found<'_> {
+    pub(super) fn lend(&self) -> FoundValue<'_> {
         match self {
-            Self::Small(bytes) => Found::Small(bytes),
-            Self::Large(bytes) => Found::Lent(bytes),
+            Self::Small(bytes) => FoundValue::Small(bytes),
+            Self::Large(bytes) => FoundValue::Lent(bytes),
         }
     }
 

@@ -7,7 +7,9 @@ use std::thread::JoinHandle;
 use bytes::{Bytes, BytesMut};
 
 use crate::background::Background;
-use crate::engine::{Engine, EngineError, EngineStats, Found, Reader, Replaced, View, Visitor};
+use crate::engine::{
+    Engine, EngineError, EngineStats, FoundValue, OldRecord, Reader, View, Visitor,
+};
 use crate::work::{Work, WorkKind};
 
 /// A thread for work of one kind.
@@ -38,19 +40,19 @@ impl Drop for Worker {
 }
 
 /// The engine, and the threads that do its work.
-pub struct Attended<E> {
+pub struct ThreadedEngine<E> {
     engine: E,
     /// The flush and compaction threads, or `None` if the caller runs the work inline.
     workers: Option<(Worker, Worker)>,
 }
 
-impl<E: fmt::Debug> fmt::Debug for Attended<E> {
+impl<E: fmt::Debug> fmt::Debug for ThreadedEngine<E> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.engine.fmt(f)
     }
 }
 
-impl<E: Engine> Attended<E> {
+impl<E: Engine> ThreadedEngine<E> {
     /// Wraps `engine` so that the calling thread runs the background work at the end of each batch.
     pub fn inline(engine: E) -> Self {
         Self { engine, workers: None }
@@ -85,7 +87,7 @@ impl<E: Engine> Attended<E> {
         Ok(())
     }
 
-    /// Repeats [`Attended::attend`] until everything applied is durable and no work is left.
+    /// Repeats [`ThreadedEngine::attend`] until everything applied is durable and no work is left.
     ///
     /// # Errors
     /// As [`Background::settle`].
@@ -106,8 +108,8 @@ impl<E: Engine> Attended<E> {
     }
 }
 
-impl<E: Engine> Reader for Attended<E> {
-    fn get(&self, key: &[u8]) -> Result<Option<Found<'_>>, EngineError> {
+impl<E: Engine> Reader for ThreadedEngine<E> {
+    fn get(&self, key: &[u8]) -> Result<Option<FoundValue<'_>>, EngineError> {
         self.engine.get(key)
     }
 
@@ -124,7 +126,7 @@ impl<E: Engine> Reader for Attended<E> {
     }
 }
 
-impl<E: Engine> Engine for Attended<E> {
+impl<E: Engine> Engine for ThreadedEngine<E> {
     fn put(&mut self, key: &[u8], value: Bytes) -> Result<(), EngineError> {
         self.engine.put(key, value)
     }
@@ -141,7 +143,7 @@ impl<E: Engine> Engine for Attended<E> {
         self.engine.mark_plain(key);
     }
 
-    fn replaced(&self, key: &[u8]) -> Result<Replaced<'_>, EngineError> {
+    fn replaced(&self, key: &[u8]) -> Result<OldRecord<'_>, EngineError> {
         self.engine.replaced(key)
     }
 

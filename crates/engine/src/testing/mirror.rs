@@ -10,9 +10,11 @@ use std::ops::ControlFlow;
 use bytes::{Bytes, BytesMut};
 
 use crate::background::Background;
-use crate::engine::{Engine, EngineError, EngineStats, Found, Reader, Replaced, View, Visitor};
+use crate::engine::{
+    Engine, EngineError, EngineStats, FoundValue, OldRecord, Reader, View, Visitor,
+};
 use crate::way::Direction;
-use crate::work::Fetched;
+use crate::work::FetchResult;
 
 /// Two engines that must agree. Durability, background work and statistics come from the first.
 #[derive(Debug)]
@@ -30,7 +32,7 @@ struct MirrorReader<A, B> {
 }
 
 impl<A: Engine, B: Engine> Reader for MirrorReader<A, B> {
-    fn get(&self, key: &[u8]) -> Result<Option<Found<'_>>, EngineError> {
+    fn get(&self, key: &[u8]) -> Result<Option<FoundValue<'_>>, EngineError> {
         get_both(self.first.resident(), &self.second, key)
     }
 
@@ -81,7 +83,7 @@ fn get_both<'a>(
     first: &'a dyn Reader,
     second: &dyn Reader,
     key: &[u8],
-) -> Result<Option<Found<'a>>, EngineError> {
+) -> Result<Option<FoundValue<'a>>, EngineError> {
     let one = first.get(key)?;
     let other = second.get(key)?;
     assert_eq!(one.as_deref(), other.as_deref(), "mirror: get {}", key.escape_ascii());
@@ -130,7 +132,7 @@ fn visit_both(
 }
 
 impl<A: Engine, B: Engine> Reader for MirrorEngine<A, B> {
-    fn get(&self, key: &[u8]) -> Result<Option<Found<'_>>, EngineError> {
+    fn get(&self, key: &[u8]) -> Result<Option<FoundValue<'_>>, EngineError> {
         get_both(&self.both.first, &self.both.second, key)
     }
 
@@ -168,7 +170,7 @@ impl<A: Engine, B: Engine> Engine for MirrorEngine<A, B> {
             before = value.clone();
             edit(value);
         })?;
-        let edited = self.both.first.get(key)?.map(Found::into_bytes).unwrap_or_default();
+        let edited = self.both.first.get(key)?.map(FoundValue::into_bytes).unwrap_or_default();
         self.both.second.edit(key, &mut |value| {
             assert_eq!(*value, before, "the engines disagree about what is edited");
             value.clear();
@@ -182,19 +184,19 @@ impl<A: Engine, B: Engine> Engine for MirrorEngine<A, B> {
         self.both.first.mark_plain(key);
     }
 
-    fn replaced(&self, key: &[u8]) -> Result<Replaced<'_>, EngineError> {
+    fn replaced(&self, key: &[u8]) -> Result<OldRecord<'_>, EngineError> {
         let told = self.both.first.replaced(key)?;
         let other = self.both.second.get(key)?;
         match &told {
-            Replaced::Plain => assert!(
+            OldRecord::Plain => assert!(
                 other.is_some() && self.plain.contains(key),
                 "mirror: {} is not plain",
                 key.escape_ascii()
             ),
-            Replaced::Absent => {
+            OldRecord::Absent => {
                 assert!(other.is_none(), "mirror: {} is not absent", key.escape_ascii());
             }
-            Replaced::Record(one) => {
+            OldRecord::Record(one) => {
                 assert_eq!(Some(&**one), other.as_deref(), "mirror: {}", key.escape_ascii());
             }
         }
@@ -300,7 +302,7 @@ struct MirrorView {
 }
 
 impl Reader for MirrorView {
-    fn get(&self, key: &[u8]) -> Result<Option<Found<'_>>, EngineError> {
+    fn get(&self, key: &[u8]) -> Result<Option<FoundValue<'_>>, EngineError> {
         get_both(&*self.first, &*self.second, key)
     }
 
@@ -323,7 +325,7 @@ impl View for MirrorView {
         self.first.remember_ranges();
     }
 
-    fn take_fetched(&mut self) -> Fetched {
+    fn take_fetched(&mut self) -> FetchResult {
         self.first.take_fetched()
     }
 }

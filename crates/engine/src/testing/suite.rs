@@ -14,21 +14,21 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use bytes::Bytes;
 
 pub use self::model::random_operations_equal_the_model;
-use self::model::{Dice, Model, assert_same};
-use crate::engine::{Engine, EngineError, Found, Reader, View};
+use self::model::{Model, TestRng, assert_same};
+use crate::engine::{Engine, EngineError, FoundValue, Reader, View};
 use crate::way::Direction;
 
 /// Opens a fresh, empty engine.
-pub type Open<'a> = &'a mut dyn FnMut() -> Box<dyn Engine>;
+pub type OpenFn<'a> = &'a mut dyn FnMut() -> Box<dyn Engine>;
 
 /// Stops an engine as a crash would and opens what is left of it.
-pub type Reopen<'a> = &'a mut dyn FnMut(Box<dyn Engine>) -> Box<dyn Engine>;
+pub type ReopenFn<'a> = &'a mut dyn FnMut(Box<dyn Engine>) -> Box<dyn Engine>;
 
 /// After this many calls of [`Engine::maintain`] the suite decides that it never ends.
 const MAINTAIN_CALLS_MAX: usize = 1_000_000;
 
 /// Checks every rule for an open engine.
-pub fn check(open: Open<'_>) {
+pub fn check(open: OpenFn<'_>) {
     a_fresh_engine_is_empty(open);
     the_engine_sees_its_open_batch_at_once(open);
     keys_and_values_of_any_bytes_come_back(open);
@@ -58,16 +58,16 @@ pub fn check(open: Open<'_>) {
 }
 
 /// After a crash, an engine shows a whole number of batches, at least the durable ones.
-pub fn check_reopen(open: Open<'_>, reopen: Reopen<'_>) {
+pub fn check_reopen(open: OpenFn<'_>, reopen: ReopenFn<'_>) {
     for seed in model::seeds() {
-        let mut dice = Dice::new(seed);
+        let mut rng = TestRng::new(seed);
         let mut engine = open();
         let mut states: Vec<Model> = vec![Model::new()];
         for applied in 1..=50_u64 {
             let mut state = states.last().cloned().unwrap_or_default();
-            for _ in 0..dice.below(40) {
-                let (key, value) = (dice.key(), dice.value());
-                if dice.below(4) == 0 {
+            for _ in 0..rng.below(40) {
+                let (key, value) = (rng.key(), rng.value());
+                if rng.below(4) == 0 {
                     engine.delete(&key).expect("delete");
                     state.remove(&key);
                 } else {
@@ -77,7 +77,7 @@ pub fn check_reopen(open: Open<'_>, reopen: Reopen<'_>) {
             }
             engine.write(applied).expect("write");
             states.push(state);
-            if dice.below(10) > 0 {
+            if rng.below(10) > 0 {
                 continue;
             }
             let durable = engine.durable_applied();
@@ -100,7 +100,7 @@ pub fn check_reopen(open: Open<'_>, reopen: Reopen<'_>) {
 }
 
 /// A fresh engine has no records, and its applied index is 0.
-pub fn a_fresh_engine_is_empty(open: Open<'_>) {
+pub fn a_fresh_engine_is_empty(open: OpenFn<'_>) {
     let engine = open();
     assert_eq!(engine.applied(), 0);
     assert_eq!(engine.durable_applied(), 0);
@@ -111,7 +111,7 @@ pub fn a_fresh_engine_is_empty(open: Open<'_>) {
 }
 
 /// A command sees what an earlier command of the same entry has written.
-pub fn the_engine_sees_its_open_batch_at_once(open: Open<'_>) {
+pub fn the_engine_sees_its_open_batch_at_once(open: OpenFn<'_>) {
     let mut engine = open();
     put(&mut engine, b"k", b"1");
     assert_eq!(get(engine.as_ref(), b"k"), Some(Bytes::from_static(b"1")));
@@ -125,7 +125,7 @@ pub fn the_engine_sees_its_open_batch_at_once(open: Open<'_>) {
 }
 
 /// A search reads the fields of a hash while it visits the hash's key.
-pub fn a_visitor_can_get_other_records(open: Open<'_>) {
+pub fn a_visitor_can_get_other_records(open: OpenFn<'_>) {
     let mut engine = open();
     for number in 0..=u8::MAX {
         put(&mut engine, &[b'a', number], &[b'b', number]);
@@ -146,7 +146,7 @@ pub fn a_visitor_can_get_other_records(open: Open<'_>) {
 
 /// Checks keys and values with zero bytes, 0xFF bytes, lengths around every boundary, and empty
 /// values.
-pub fn keys_and_values_of_any_bytes_come_back(open: Open<'_>) {
+pub fn keys_and_values_of_any_bytes_come_back(open: OpenFn<'_>) {
     let mut engine = open();
     let mut model = Model::new();
     for len in [1, 2, 7, 8, 9, 15, 16, 17, 29, 30, 31, 32, 33, 63, 64, 65, 255, 256, 1_000] {
@@ -165,7 +165,7 @@ pub fn keys_and_values_of_any_bytes_come_back(open: Open<'_>) {
 }
 
 /// A delete of an absent key is no error.
-pub fn deleting_what_is_absent_changes_nothing(open: Open<'_>) {
+pub fn deleting_what_is_absent_changes_nothing(open: OpenFn<'_>) {
     let (mut engine, model) = hundred(open);
     for key in [&b"k"[..], b"k050x", b"k05", b"zzz", b"\0"] {
         engine.delete(key).expect("delete");
@@ -175,7 +175,7 @@ pub fn deleting_what_is_absent_changes_nothing(open: Open<'_>) {
 }
 
 /// Scans in both directions include `from` and exclude `to`. An empty `to` means no upper bound.
-pub fn a_visit_is_in_byte_order_and_within_its_bounds(open: Open<'_>) {
+pub fn a_visit_is_in_byte_order_and_within_its_bounds(open: OpenFn<'_>) {
     let (engine, model) = hundred(open);
     let bounds: [&[u8]; 9] =
         [b"", b"k", b"k000", b"k010", b"k0105", b"k050", b"k099", b"k0990", b"z"];
@@ -187,7 +187,7 @@ pub fn a_visit_is_in_byte_order_and_within_its_bounds(open: Open<'_>) {
 }
 
 /// `Break` ends a visit at once.
-pub fn a_visit_ends_where_the_visitor_says(open: Open<'_>) {
+pub fn a_visit_ends_where_the_visitor_says(open: OpenFn<'_>) {
     let (engine, _) = hundred(open);
     for (wanted, way) in
         [1, 2, 31, 32, 33, 99].into_iter().flat_map(|n| [(n, Direction::Up), (n, Direction::Back)])
@@ -203,7 +203,7 @@ pub fn a_visit_ends_where_the_visitor_says(open: Open<'_>) {
 }
 
 /// [`Reader::count`] keeps to its bounds, and the error of a step ends it.
-pub fn a_count_is_that_of_a_visit_and_ends_with_its_steps(open: Open<'_>) {
+pub fn a_count_is_that_of_a_visit_and_ends_with_its_steps(open: OpenFn<'_>) {
     let mut engine = open();
     let key = |number: u64| number.to_be_bytes();
     for number in (0..12_000).step_by(2) {
@@ -223,7 +223,7 @@ pub fn a_count_is_that_of_a_visit_and_ends_with_its_steps(open: Open<'_>) {
 }
 
 /// `first` and `last` return the same record as a forward or backward scan that stops after one.
-pub fn first_and_last_find_the_nearest_record_within_their_bounds(open: Open<'_>) {
+pub fn first_and_last_find_the_nearest_record_within_their_bounds(open: OpenFn<'_>) {
     let (engine, _) = hundred(open);
     let name = |found: Option<(Vec<u8>, Bytes)>| {
         found.map(|(key, _)| String::from_utf8_lossy(&key).into_owned())
@@ -245,7 +245,7 @@ pub fn first_and_last_find_the_nearest_record_within_their_bounds(open: Open<'_>
 }
 
 /// Cloning a returned value shares its bytes instead of copying them.
-pub fn cloning_an_answer_copies_no_bytes(open: Open<'_>) {
+pub fn cloning_an_answer_copies_no_bytes(open: OpenFn<'_>) {
     let mut engine = open();
     engine.put(b"k", Bytes::from(vec![1; 1_000])).expect("put");
     engine.write(1).expect("write");
@@ -254,7 +254,7 @@ pub fn cloning_an_answer_copies_no_bytes(open: Open<'_>) {
 }
 
 /// [`Engine::write`] sets the applied index, also for later views, and the index may skip numbers.
-pub fn a_batch_carries_its_applied_index(open: Open<'_>) {
+pub fn a_batch_carries_its_applied_index(open: OpenFn<'_>) {
     let mut engine = open();
     put(&mut engine, b"k", b"1");
     assert_eq!(engine.applied(), 0, "the batch is still open");
@@ -267,7 +267,7 @@ pub fn a_batch_carries_its_applied_index(open: Open<'_>) {
 }
 
 /// An entry applied twice is a bug.
-pub fn an_applied_index_that_does_not_grow_panics(open: Open<'_>) {
+pub fn an_applied_index_that_does_not_grow_panics(open: OpenFn<'_>) {
     for applied in [0, 4, 5] {
         let mut engine = open();
         engine.write(5).expect("write");
@@ -277,7 +277,7 @@ pub fn an_applied_index_that_does_not_grow_panics(open: Open<'_>) {
 }
 
 /// Taking a view during a batch panics, because the view would show half of the batch.
-pub fn a_view_within_a_batch_panics(open: Open<'_>) {
+pub fn a_view_within_a_batch_panics(open: OpenFn<'_>) {
     let mut engine = open();
     put(&mut engine, b"k", b"1");
     assert!(catch_unwind(AssertUnwindSafe(|| drop(engine.view()))).is_err(), "a view after a put");
@@ -288,7 +288,7 @@ pub fn a_view_within_a_batch_panics(open: Open<'_>) {
 }
 
 /// A view that is taken within a batch has the changes up to then, and no later ones.
-pub fn a_view_of_an_open_batch_has_its_changes_so_far(open: Open<'_>) {
+pub fn a_view_of_an_open_batch_has_its_changes_so_far(open: OpenFn<'_>) {
     let (mut engine, mut model) = hundred(open);
     let mut views = Vec::new();
     for key in model.clone().into_keys().step_by(9) {
@@ -306,7 +306,7 @@ pub fn a_view_of_an_open_batch_has_its_changes_so_far(open: Open<'_>) {
 }
 
 /// A view never shows a later write.
-pub fn a_view_stays_frozen(open: Open<'_>) {
+pub fn a_view_stays_frozen(open: OpenFn<'_>) {
     let (mut engine, model) = hundred(open);
     let view = engine.view();
     for key in model.keys() {
@@ -327,7 +327,7 @@ pub fn a_view_stays_frozen(open: Open<'_>) {
 }
 
 /// [`View`] is `Send`, and dropping it on another thread does not harm the engine.
-pub fn a_view_can_be_read_and_dropped_on_another_thread(open: Open<'_>) {
+pub fn a_view_can_be_read_and_dropped_on_another_thread(open: OpenFn<'_>) {
     let (mut engine, model) = hundred(open);
     let view = engine.view();
     std::thread::scope(|scope| {
@@ -351,27 +351,27 @@ pub fn a_view_can_be_read_and_dropped_on_another_thread(open: Open<'_>) {
 }
 
 /// Many concurrent views each keep their own state, and can be dropped in any order.
-pub fn views_live_long_and_end_in_any_order(open: Open<'_>) {
+pub fn views_live_long_and_end_in_any_order(open: OpenFn<'_>) {
     let mut engine = open();
     let mut model = Model::new();
     let mut views: Vec<(Box<dyn View>, Model)> = Vec::new();
-    let mut dice = Dice::new(1);
+    let mut rng = TestRng::new(1);
     for applied in 1..=60 {
         for _ in 0..20 {
-            let (key, value) = (dice.key(), dice.value());
+            let (key, value) = (rng.key(), rng.value());
             engine.put(&key, value.clone()).expect("put");
             model.insert(key, value);
         }
         engine.write(applied).expect("write");
         views.push((engine.view(), model.clone()));
         if applied % 3 == 0 {
-            drop(views.remove(dice.index(views.len())));
+            drop(views.remove(rng.index(views.len())));
         }
         engine.maintain(10);
     }
     assert_eq!(engine.stats().views, views.len() as u64);
     while !views.is_empty() {
-        let (view, frozen) = views.swap_remove(dice.index(views.len()));
+        let (view, frozen) = views.swap_remove(rng.index(views.len()));
         assert_same(view.as_ref(), &frozen, &|| format!("view of {}", view.applied()));
         drop(view);
         engine.maintain(10);
@@ -381,7 +381,7 @@ pub fn views_live_long_and_end_in_any_order(open: Open<'_>) {
 }
 
 /// A view does not need its engine.
-pub fn a_view_outlives_its_engine(open: Open<'_>) {
+pub fn a_view_outlives_its_engine(open: OpenFn<'_>) {
     let (engine, model) = hundred(open);
     let view = engine.view();
     drop(engine);
@@ -390,16 +390,16 @@ pub fn a_view_outlives_its_engine(open: Open<'_>) {
 
 /// While the engine applies batches, its read-only copy and that copy's views show the earlier
 /// state. The copy's in-memory reads are correct too.
-pub fn a_read_only_copy_stays_as_it_was(open: Open<'_>) {
+pub fn a_read_only_copy_stays_as_it_was(open: OpenFn<'_>) {
     let mut engine = open();
     let mut model = Model::new();
-    let mut dice = Dice::new(7);
+    let mut rng = TestRng::new(7);
     for applied in 1..=60 {
         let copy = engine.read_only_copy();
         let before = model.clone();
         for _ in 0..20 {
-            let (key, value) = (dice.key(), dice.value());
-            if dice.below(3) == 0 {
+            let (key, value) = (rng.key(), rng.value());
+            if rng.below(3) == 0 {
                 engine.delete(&key).expect("delete");
                 model.remove(&key);
             } else {
@@ -417,7 +417,7 @@ pub fn a_read_only_copy_stays_as_it_was(open: Open<'_>) {
             match copy.resident().get(key) {
                 Err(EngineError::Deferred(_)) => {}
                 found => {
-                    let found = found.expect("get").map(Found::into_bytes);
+                    let found = found.expect("get").map(FoundValue::into_bytes);
                     assert_eq!(found.as_ref(), before.get(key), "{}: {key:?}", what());
                 }
             }
@@ -429,16 +429,16 @@ pub fn a_read_only_copy_stays_as_it_was(open: Open<'_>) {
 
 /// After [`Engine::roll_back`], the engine, its views and its in-memory reads show the state at the
 /// savepoint, whatever the batch has done.
-pub fn a_batch_that_is_rolled_back_leaves_no_trace(open: Open<'_>) {
-    let (mut engine, mut model, mut dice) = (open(), Model::new(), Dice::new(11));
+pub fn a_batch_that_is_rolled_back_leaves_no_trace(open: OpenFn<'_>) {
+    let (mut engine, mut model, mut rng) = (open(), Model::new(), TestRng::new(11));
     for applied in 1..=200 {
         if !engine.set_savepoint() {
             return;
         }
         let (mut changed, mut keys) = (model.clone(), Vec::new());
         for _ in 0..20 {
-            let (key, other, value) = (dice.key(), dice.key(), dice.value());
-            match dice.below(5) {
+            let (key, other, value) = (rng.key(), rng.key(), rng.value());
+            match rng.below(5) {
                 0 => {
                     engine.delete_all(&[&key]).expect("delete");
                     changed.remove(&key);
@@ -463,7 +463,7 @@ pub fn a_batch_that_is_rolled_back_leaves_no_trace(open: Open<'_>) {
             keys.extend([key, other]);
         }
         assert_same(engine.as_ref(), &changed, &|| format!("within batch {applied}"));
-        if dice.below(2) == 0 {
+        if rng.below(2) == 0 {
             engine.roll_back();
             assert_same(&*engine.view(), &model, &|| format!("a view after batch {applied}"));
         } else {
@@ -473,7 +473,7 @@ pub fn a_batch_that_is_rolled_back_leaves_no_trace(open: Open<'_>) {
         engine.write(applied).expect("write");
         assert_same(engine.as_ref(), &model, &|| format!("after batch {applied}"));
         for key in keys {
-            let is_absent = matches!(engine.replaced(&key), Ok(crate::Replaced::Absent));
+            let is_absent = matches!(engine.replaced(&key), Ok(crate::OldRecord::Absent));
             assert_eq!(is_absent, !model.contains_key(&key), "after batch {applied}: {key:?}");
         }
     }
@@ -481,7 +481,7 @@ pub fn a_batch_that_is_rolled_back_leaves_no_trace(open: Open<'_>) {
 
 /// After [`Engine::reset`] the engine is as good as new, also within a batch; views keep the old
 /// state.
-pub fn a_reset_empties_the_engine_but_not_its_views(open: Open<'_>) {
+pub fn a_reset_empties_the_engine_but_not_its_views(open: OpenFn<'_>) {
     let (mut engine, model) = hundred(open);
     let view = engine.view();
     put(&mut engine, b"half", b"a batch");
@@ -498,7 +498,7 @@ pub fn a_reset_empties_the_engine_but_not_its_views(open: Open<'_>) {
 }
 
 /// Without views, enough calls of [`Engine::maintain`] free everything.
-pub fn maintaining_comes_to_an_end(open: Open<'_>) {
+pub fn maintaining_comes_to_an_end(open: OpenFn<'_>) {
     let (mut engine, model) = hundred(open);
     let view = engine.view();
     for key in model.keys().step_by(2) {
@@ -515,7 +515,7 @@ pub fn maintaining_comes_to_an_end(open: Open<'_>) {
 
 /// The record and payload statistics are exact, unless the engine marks them as estimates. The
 /// number of views is always exact. Memory usage is at least the payload, and falls again.
-pub fn the_figures_follow_the_content(open: Open<'_>) {
+pub fn the_figures_follow_the_content(open: OpenFn<'_>) {
     let mut engine = open();
     let empty = engine.stats();
     for n in 0..500_u32 {
@@ -549,7 +549,7 @@ pub fn the_figures_follow_the_content(open: Open<'_>) {
     assert!(reset.memory_bytes <= full.memory_bytes.max(empty.memory_bytes));
 }
 
-fn hundred(open: Open<'_>) -> (Box<dyn Engine>, Model) {
+fn hundred(open: OpenFn<'_>) -> (Box<dyn Engine>, Model) {
     let mut engine = open();
     let mut model = Model::new();
     for n in 0..100 {
@@ -566,7 +566,7 @@ fn put(engine: &mut Box<dyn Engine>, key: &[u8], value: &[u8]) {
 }
 
 fn get(reader: &(impl Reader + ?Sized), key: &[u8]) -> Option<Bytes> {
-    reader.get(key).expect("get").map(Found::into_bytes)
+    reader.get(key).expect("get").map(FoundValue::into_bytes)
 }
 
 fn maintain_all(engine: &mut Box<dyn Engine>) {

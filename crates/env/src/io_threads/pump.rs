@@ -8,8 +8,8 @@ use std::task::{Context, Poll, ready};
 
 use tokio::io::{AsyncRead as _, AsyncWrite as _, ReadBuf};
 
-use super::queues::{Closing, QUEUED_BYTES_MAX, Queues, clear, register};
-use super::wakers::Wakers;
+use super::queues::{CloseState, QUEUED_BYTES_MAX, Queues, clear, register};
+use super::wakers::WakerChannel;
 use crate::net::Stream;
 use crate::tasks::Tasks;
 
@@ -17,10 +17,10 @@ use crate::tasks::Tasks;
 /// with unread bytes resets the connection, and the reset may overtake the last reply.
 const DISCARDED_MAX: usize = 32;
 
-pub(super) struct Pump {
+pub(super) struct SocketTask {
     stream: Box<dyn Stream>,
     queues: Arc<Queues>,
-    to_loop: Arc<Wakers>,
+    to_loop: Arc<WakerChannel>,
     /// The output that is being written. `sent` counts the bytes that the socket has accepted.
     output: Vec<u8>,
     sent: usize,
@@ -30,8 +30,12 @@ pub(super) struct Pump {
     has_waited: bool,
 }
 
-impl Pump {
-    pub(super) fn new(stream: Box<dyn Stream>, queues: Arc<Queues>, to_loop: Arc<Wakers>) -> Self {
+impl SocketTask {
+    pub(super) fn new(
+        stream: Box<dyn Stream>,
+        queues: Arc<Queues>,
+        to_loop: Arc<WakerChannel>,
+    ) -> Self {
         Self {
             stream,
             queues,
@@ -62,7 +66,7 @@ impl Pump {
         match self.poll_write(cx, closing) {
             Poll::Ready(Err(error)) => self.fail(error.kind()),
             // A socket that has just moved to this thread is not known to be writable yet.
-            Poll::Pending if closing == Closing::Dropped && !self.has_waited => {
+            Poll::Pending if closing == CloseState::Dropped && !self.has_waited => {
                 self.has_waited = true;
                 tasks.wake_later(cx.waker());
                 return Poll::Pending;
@@ -70,7 +74,7 @@ impl Pump {
             Poll::Ready(Ok(())) | Poll::Pending => {}
         }
         let buffer = &mut [MaybeUninit::uninit(); QUEUED_BYTES_MAX];
-        if closing != Closing::Dropped {
+        if closing != CloseState::Dropped {
             self.read(cx, buffer);
             return Poll::Pending;
         }
@@ -84,7 +88,7 @@ impl Pump {
         Poll::Ready(())
     }
 
-    fn poll_write(&mut self, cx: &mut Context<'_>, closing: Closing) -> Poll<io::Result<()>> {
+    fn poll_write(&mut self, cx: &mut Context<'_>, closing: CloseState) -> Poll<io::Result<()>> {
         loop {
             while let Some(rest) = self.output.get(self.sent..).filter(|rest| !rest.is_empty()) {
                 match ready!(Pin::new(&mut self.stream).poll_write(cx, rest))? {
@@ -105,7 +109,7 @@ impl Pump {
                 break;
             }
         }
-        if closing != Closing::Open && !self.is_shut_down {
+        if closing != CloseState::Open && !self.is_shut_down {
             ready!(Pin::new(&mut self.stream).poll_shutdown(cx))?;
             self.is_shut_down = true;
         }
@@ -143,7 +147,7 @@ impl Pump {
     }
 }
 
-impl Drop for Pump {
+impl Drop for SocketTask {
     fn drop(&mut self) {
         self.fail(io::ErrorKind::BrokenPipe);
     }

@@ -24,7 +24,7 @@ pub(super) struct State {
     /// True while the pump holds output that the socket has not accepted.
     pub(super) is_writing: bool,
     pub(super) output_error: Option<io::ErrorKind>,
-    pub(super) closing: Closing,
+    pub(super) closing: CloseState,
     /// The waker of the protocol task while it waits for input. `writer` is the equivalent for
     /// output.
     pub(super) reader: Option<Waker>,
@@ -35,7 +35,7 @@ pub(super) struct State {
 
 /// How far the protocol has closed its side.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) enum Closing {
+pub(super) enum CloseState {
     #[default]
     Open,
     /// The protocol code has stopped writing, and the socket has accepted all output.

@@ -7,14 +7,14 @@ use std::task::{Context, Poll};
 
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-use super::queues::{Closing, QUEUED_BYTES_MAX, Queues, clear, register};
-use super::wakers::Wakers;
+use super::queues::{CloseState, QUEUED_BYTES_MAX, Queues, clear, register};
+use super::wakers::WakerChannel;
 use crate::net::Stream;
 use crate::peer::{PeerState, PeerWatch};
 
 pub(super) struct QueuedStream {
     queues: Arc<Queues>,
-    to_thread: Arc<Wakers>,
+    to_thread: Arc<WakerChannel>,
     socket: PeerWatch,
     peer_addr: String,
     local_addr: String,
@@ -26,7 +26,7 @@ impl QueuedStream {
     pub(super) fn new(
         stream: &mut Box<dyn Stream>,
         queues: Arc<Queues>,
-        to_thread: Arc<Wakers>,
+        to_thread: Arc<WakerChannel>,
     ) -> Self {
         Self {
             queues,
@@ -72,7 +72,7 @@ impl AsyncWrite for QueuedStream {
         buf: &[u8],
     ) -> Poll<io::Result<usize>> {
         let mut state = self.queues.state();
-        let is_closed = state.closing != Closing::Open;
+        let is_closed = state.closing != CloseState::Open;
         if let Some(error) = state.output_error.or(is_closed.then_some(io::ErrorKind::BrokenPipe)) {
             return Poll::Ready(Err(error.into()));
         }
@@ -104,7 +104,7 @@ impl AsyncWrite for QueuedStream {
             register(&mut state.writer, cx.waker());
             return Poll::Pending;
         }
-        state.closing = Closing::ShutDown;
+        state.closing = CloseState::ShutDown;
         self.to_thread.wake(state.pump.take());
         Poll::Ready(Ok(()))
     }
@@ -135,7 +135,7 @@ impl Stream for QueuedStream {
 impl Drop for QueuedStream {
     fn drop(&mut self) {
         let mut state = self.queues.state();
-        state.closing = Closing::Dropped;
+        state.closing = CloseState::Dropped;
         self.to_thread.wake(state.pump.take());
     }
 }

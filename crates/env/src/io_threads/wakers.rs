@@ -12,7 +12,7 @@ use crate::tasks::Tasks;
 
 /// A one-way channel that passes batches of wakers from one thread to another.
 #[derive(Debug, Default)]
-pub(super) struct Wakers(Mutex<State>);
+pub(super) struct WakerChannel(Mutex<State>);
 
 #[derive(Debug, Default)]
 struct State {
@@ -25,7 +25,7 @@ struct State {
     is_closed: bool,
 }
 
-impl Wakers {
+impl WakerChannel {
     /// Spawns the calling thread's tasks, which forward the wakers in `sent` and wake those in
     /// `received`.
     pub(super) fn serve(tasks: &dyn Tasks, sent: Arc<Self>, received: Arc<Self>) {

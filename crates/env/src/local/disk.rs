@@ -6,7 +6,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use super::file::{MemoryFile, Shared};
+use super::file::{MemoryFile, SharedFile};
 use crate::disk::{DirLock, Disk, DiskFile, OpenMode};
 
 /// An in-memory file system. Writes count as durable immediately, but all data is lost when the
@@ -19,7 +19,7 @@ pub struct MemoryDisk {
 #[derive(Debug, Default)]
 struct Tree {
     /// The files and directories by path. A directory has the value `None`.
-    entries: BTreeMap<PathBuf, Option<Shared>>,
+    entries: BTreeMap<PathBuf, Option<SharedFile>>,
     locked: Vec<PathBuf>,
 }
 
@@ -54,17 +54,17 @@ impl Tree {
         }
     }
 
-    fn create(&mut self, path: &Path) -> io::Result<Shared> {
+    fn create(&mut self, path: &Path) -> io::Result<SharedFile> {
         self.need_parent(path)?;
         if self.entries.contains_key(path) {
             return Err(io::ErrorKind::AlreadyExists.into());
         }
-        let content = Shared::default();
+        let content = SharedFile::default();
         self.entries.insert(path.to_owned(), Some(Arc::clone(&content)));
         Ok(content)
     }
 
-    fn file(&self, path: &Path) -> io::Result<Shared> {
+    fn file(&self, path: &Path) -> io::Result<SharedFile> {
         match self.entries.get(path) {
             None => Err(io::ErrorKind::NotFound.into()),
             Some(None) => Err(io::ErrorKind::IsADirectory.into()),

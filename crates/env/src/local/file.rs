@@ -20,12 +20,12 @@ pub(super) struct Content {
 }
 
 /// A file that several handles may have open.
-pub(super) type Shared = Arc<Mutex<Content>>;
+pub(super) type SharedFile = Arc<Mutex<Content>>;
 
 /// An open handle to an in-memory file.
 #[derive(Debug)]
 pub(super) struct MemoryFile {
-    pub(super) content: Shared,
+    pub(super) content: SharedFile,
     pub(super) mode: OpenMode,
 }
 

@@ -10,7 +10,7 @@ use std::task::{Context, Poll, Waker};
 use tokio::sync::mpsc;
 
 use super::stream::{LocalStream, pair};
-use crate::net::{Connecting, Listener, Net, Stream};
+use crate::net::{ConnectFuture, Listener, Net, Stream};
 
 /// The first port for listeners that ask for any port.
 const FIRST_PORT: u16 = 1024;
@@ -21,11 +21,11 @@ const FIRST_PORT: u16 = 1024;
 /// attempts wait until the partition is healed.
 #[derive(Clone, Debug, Default)]
 pub struct Network {
-    pub(super) wire: Arc<Wire>,
+    pub(super) wire: Arc<SharedNetwork>,
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Wire {
+pub(super) struct SharedNetwork {
     state: Mutex<State>,
     /// True if any partition exists, so that the common case needs no lock.
     has_cuts: AtomicBool,
@@ -42,7 +42,7 @@ struct State {
     next_port: u16,
 }
 
-impl Wire {
+impl SharedNetwork {
     fn state(&self) -> MutexGuard<'_, State> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -115,13 +115,13 @@ impl Network {
 /// One node's interface to a [`Network`].
 #[derive(Clone, Debug)]
 pub struct Host {
-    wire: Arc<Wire>,
+    wire: Arc<SharedNetwork>,
     name: String,
 }
 
 #[derive(Debug)]
 struct LocalListener {
-    wire: Arc<Wire>,
+    wire: Arc<SharedNetwork>,
     addr: String,
     backlog: mpsc::UnboundedReceiver<LocalStream>,
 }
@@ -154,7 +154,7 @@ impl Net for Host {
         Ok(Box::new(LocalListener { wire: Arc::clone(&self.wire), addr, backlog }))
     }
 
-    fn connect(&self, addr: &str) -> Connecting {
+    fn connect(&self, addr: &str) -> ConnectFuture {
         let (host, addr) = (self.clone(), addr.to_owned());
         Box::pin(async move {
             let name = split(&addr)?.0.to_owned();

@@ -7,7 +7,7 @@ use std::task::{Context, Poll, ready};
 
 use tokio::io::{AsyncRead, AsyncWrite, DuplexStream, ReadBuf, duplex};
 
-use super::network::Wire;
+use super::network::SharedNetwork;
 use crate::net::Stream;
 
 /// How many bytes a writer may be ahead of the reader.
@@ -16,14 +16,18 @@ const WINDOW_BYTES: usize = 64 * 1024;
 /// One end of an in-process connection.
 #[derive(Debug)]
 pub(super) struct LocalStream {
-    wire: Arc<Wire>,
+    wire: Arc<SharedNetwork>,
     pipe: DuplexStream,
     here: String,
     there: String,
 }
 
 /// Both ends of a new connection.
-pub(super) fn pair(wire: &Arc<Wire>, here: String, there: String) -> (LocalStream, LocalStream) {
+pub(super) fn pair(
+    wire: &Arc<SharedNetwork>,
+    here: String,
+    there: String,
+) -> (LocalStream, LocalStream) {
     let (pipe, other_pipe) = duplex(WINDOW_BYTES);
     let other = LocalStream {
         wire: Arc::clone(wire),

@@ -84,12 +84,12 @@ fn a_peer_is_known_by_its_magic_alone() {
 }
 
 /// A connection whose peer sends `pieces`, one per read, and then either stays idle or disconnects.
-struct Scripted {
+struct ScriptedStream {
     pieces: VecDeque<Vec<u8>>,
     written: std::sync::Arc<std::sync::Mutex<Vec<u8>>>,
 }
 
-impl AsyncRead for Scripted {
+impl AsyncRead for ScriptedStream {
     fn poll_read(
         mut self: Pin<&mut Self>,
         _: &mut Context<'_>,
@@ -106,7 +106,7 @@ impl AsyncRead for Scripted {
     }
 }
 
-impl AsyncWrite for Scripted {
+impl AsyncWrite for ScriptedStream {
     fn poll_write(
         self: Pin<&mut Self>,
         _: &mut Context<'_>,
@@ -123,7 +123,7 @@ impl AsyncWrite for Scripted {
     }
 }
 
-impl Stream for Scripted {
+impl Stream for ScriptedStream {
     fn peer_addr(&self) -> String {
         "there:1".to_owned()
     }
@@ -141,7 +141,8 @@ fn sniffed(pieces: &[&[u8]], step: usize) -> io::Result<(Protocol, Vec<u8>)> {
     block_on(async {
         // An empty piece would mean the end of the connection.
         let pieces = pieces.iter().filter(|piece| !piece.is_empty()).map(|piece| piece.to_vec());
-        let stream = Scripted { pieces: pieces.collect(), written: std::sync::Arc::default() };
+        let stream =
+            ScriptedStream { pieces: pieces.collect(), written: std::sync::Arc::default() };
         let (protocol, mut stream) = sniff(Box::new(stream)).await?;
         let (mut all, mut buf) = (Vec::new(), vec![0; step]);
         loop {
@@ -180,7 +181,7 @@ fn a_sniffed_connection_keeps_its_addresses_and_can_write() {
     block_on(async {
         let written = std::sync::Arc::default();
         let pieces = VecDeque::from([b"PING\r\n".to_vec()]);
-        let stream = Scripted { pieces, written: std::sync::Arc::clone(&written) };
+        let stream = ScriptedStream { pieces, written: std::sync::Arc::clone(&written) };
         let (_, mut stream) = sniff(Box::new(stream)).await.unwrap();
         stream.write_all(b"+PONG\r\n").await.unwrap();
         assert_eq!(*written.lock().unwrap(), b"+PONG\r\n");

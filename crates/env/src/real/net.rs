@@ -14,7 +14,7 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 
 use super::unix_socket;
-use crate::net::{Connecting, EXACT_SCHEME, Listener, Net, Resolving, Stream};
+use crate::net::{ConnectFuture, EXACT_SCHEME, Listener, Net, ResolveFuture, Stream};
 use crate::peer::PeerState;
 
 /// How many connections may wait to be accepted: the most that Linux allows by default. Further
@@ -58,7 +58,7 @@ impl Net for RealNet {
         unix_socket::listen(path, mode, BACKLOG)
     }
 
-    fn connect(&self, addr: &str) -> Connecting {
+    fn connect(&self, addr: &str) -> ConnectFuture {
         let addr = addr.to_owned();
         Box::pin(async move {
             let stream = TcpStream::connect(addr).await?;
@@ -66,7 +66,7 @@ impl Net for RealNet {
         })
     }
 
-    fn resolve(&self, addr: &str) -> Resolving {
+    fn resolve(&self, addr: &str) -> ResolveFuture {
         let addr = addr.to_owned();
         Box::pin(async move {
             let mut found: Vec<String> = Vec::new();

@@ -33,9 +33,9 @@ struct RealLane {
 /// grows and is copied. With a million elements, that blocks the other thread for tens of
 /// milliseconds. A new thread has no such chunks.
 #[derive(Debug)]
-struct GatheringLane(RealLane);
+struct ThreadPerJob(RealLane);
 
-impl Lane for GatheringLane {
+impl Lane for ThreadPerJob {
     fn submit(&self, job: Job) {
         self.0.submit(Box::new(move || {
             let name = thread::current().name().unwrap_or_default().to_owned();
@@ -93,7 +93,7 @@ impl Tasks for RealTasks {
     }
 
     fn gathering_lane(&self, name: &str) -> Box<dyn Lane> {
-        Box::new(GatheringLane(RealLane::start(name, || {})))
+        Box::new(ThreadPerJob(RealLane::start(name, || {})))
     }
 
     fn usage(&self) -> Option<Usage> {

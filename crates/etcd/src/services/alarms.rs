@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use quorate_api::alarm::{Alarm, AlarmKind, AlarmScope};
-use quorate_api::audit::{Record, Subject};
+use quorate_api::audit::{Category, Record};
 use quorate_api::versioned::Refusal;
 use quorate_api::{CommandId, Reply};
 
@@ -109,5 +109,5 @@ async fn set(call: &Call, member: u64, is_raised: bool) -> Result<(), Status> {
             _ => Ok(()),
         }
     };
-    call.administer(Record::new(Subject::Settings, action).on([&member]), setting).await
+    call.administer(Record::new(Category::Settings, action).on([&member]), setting).await
 }

@@ -8,7 +8,7 @@ pub(super) mod roles;
 pub(super) mod users;
 
 use quorate_api::acl::{self, DEFAULT_USER, ROOT, Users};
-use quorate_api::audit::{Outcome, Record, Subject};
+use quorate_api::audit::{Category, Outcome, Record};
 use quorate_api::limits::USER_NAME_BYTES_MAX;
 use quorate_api::versioned::Refusal;
 use quorate_api::{CommandId, Error, OwnedCall, Reply};
@@ -24,7 +24,7 @@ use crate::wire::CallTransport;
 const TRIES_MAX: usize = 64;
 
 fn record(action: &str, name: &str) -> Record {
-    Record::new(Subject::Users, action).on([name])
+    Record::new(Category::Users, action).on([name])
 }
 
 /// Issues a token. This needs no leader, because the login is confirmed by the first call that
@@ -40,7 +40,7 @@ pub(super) async fn authenticate(call: &Call, wire: &dyn CallTransport) -> Resul
     if token.as_ref().is_err_and(|status| status.is(&Status::WRONG_LOGIN)) {
         server.audit.note(Outcome::Failed, || {
             let user = server.api.roster().users().existing_name(name.as_bytes());
-            Record::new(Subject::Login, "password").by(call.peer.actor(user))
+            Record::new(Category::Login, "password").by(call.peer.actor(user))
         });
     }
     let token = token?;
@@ -73,7 +73,7 @@ pub(super) async fn status(call: &Call, wire: &dyn CallTransport) -> Result<(), 
 
 pub(super) async fn enable(call: &Call, wire: &dyn CallTransport) -> Result<(), Status> {
     let Empty {} = call.request(wire).await?;
-    change(call, wire, Record::new(Subject::Users, "auth|enable"), |users| {
+    change(call, wire, Record::new(Category::Users, "auth|enable"), |users| {
         if users.roles().enabled > 0 {
             return Ok(None);
         }
@@ -97,7 +97,7 @@ pub(super) async fn enable(call: &Call, wire: &dyn CallTransport) -> Result<(), 
 
 pub(super) async fn disable(call: &Call, wire: &dyn CallTransport) -> Result<(), Status> {
     let Empty {} = call.request(wire).await?;
-    change(call, wire, Record::new(Subject::Users, "auth|disable"), |users| {
+    change(call, wire, Record::new(Category::Users, "auth|disable"), |users| {
         let is_guest = users.get(DEFAULT_USER).is_some_and(|known| known.user.is_guest());
         if !is_guest && call.server.tokens.anybody(users).is_none() {
             let text = "clients must go on logging in, because Quorate's user `default` has a \

@@ -1,7 +1,7 @@
 //! Implements the etcd methods for the member list, member status, leadership transfer and health
 //! checks.
 
-use quorate_api::audit::{Record, Subject};
+use quorate_api::audit::{Category, Record};
 use quorate_api::status::{MemberStatus, Role};
 use quorate_api::{AdminReply, AdminRequest, Error};
 
@@ -90,7 +90,7 @@ pub(super) async fn move_leader(call: &Call, wire: &dyn CallTransport) -> Result
     let to = target
         .ok_or_else(|| Status::BAD_TRANSFEREE.because("no voter has the specified member ID"))?
         .id;
-    let record = Record::new(Subject::Members, "transfer").on([&to]);
+    let record = Record::new(Category::Members, "transfer").on([&to]);
     let transfer = async {
         match call.server.api.administer(AdminRequest::Transfer { to: Some(to) }).await {
             Ok(AdminReply::Refused(why)) => Err(Status::BAD_TRANSFEREE.because(why)),

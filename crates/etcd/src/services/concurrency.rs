@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_api::versioned::election::{self, Observer};
-use quorate_api::versioned::lock::{self, Claim, Held, Outcome};
+use quorate_api::versioned::lock::{self, HeldLock, LockClaim, Outcome};
 use quorate_api::versioned::watch::{WatchRequest, WatchStream};
 use quorate_api::versioned::{
     Changes, Client, DeleteRange, Failure, KeyRange, KeyValue, LeaseGrant, RangeRequest, Refusal,
@@ -30,7 +30,7 @@ const DEFAULT_TTL: i64 = 60;
 
 pub(super) async fn lock(call: &Call, wire: &dyn CallTransport) -> Result<(), Status> {
     let LockRequest { name, lease } = call.request(wire).await?;
-    let (Held { key, revision, .. }, _) = acquire(call, name, lease, Bytes::new()).await?;
+    let (HeldLock { key, revision, .. }, _) = acquire(call, name, lease, Bytes::new()).await?;
     call.send(wire, &LockResponse { header: Some(call.server.header(revision)), key })
 }
 
@@ -45,7 +45,8 @@ pub(super) async fn unlock(call: &Call, wire: &dyn CallTransport) -> Result<(), 
 
 pub(super) async fn campaign(call: &Call, wire: &dyn CallTransport) -> Result<(), Status> {
     let CampaignRequest { name, lease, value } = call.request(wire).await?;
-    let (Held { key, token, revision }, lease) = acquire(call, name.clone(), lease, value).await?;
+    let (HeldLock { key, token, revision }, lease) =
+        acquire(call, name.clone(), lease, value).await?;
     let leader = Some(LeaderKey { name, key, rev: token, lease });
     call.send(wire, &CampaignResponse { header: Some(call.server.header(revision)), leader })
 }
@@ -56,12 +57,12 @@ async fn acquire(
     name: Bytes,
     mut lease: i64,
     value: Bytes,
-) -> Result<(Held, i64), Status> {
+) -> Result<(HeldLock, i64), Status> {
     if lease == 0 {
         let grant = LeaseGrant { ttl: DEFAULT_TTL, id: 0 };
         lease = LeaseGrant::parse(call.execute(&grant.call()).await?)?.id;
     }
-    match lock::acquire(call, Claim { name, lease, value, wait: None }).await? {
+    match lock::acquire(call, LockClaim { name, lease, value, wait: None }).await? {
         Outcome::Held(held) => Ok((held, lease)),
         Outcome::Lost => Err(Status::SESSION_EXPIRED),
         Outcome::TimedOut => Err(Status::DEADLINE),

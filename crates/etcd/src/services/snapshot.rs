@@ -4,8 +4,8 @@
 use std::future::poll_fn;
 
 use bytes::Bytes;
-use quorate_api::acl::{AclVersion, Known};
-use quorate_api::audit::{Outcome, Record, Subject};
+use quorate_api::acl::{AclVersion, StoredUser};
+use quorate_api::audit::{Category, Outcome, Record};
 use quorate_api::{Backup, CommandId, Consistency, OwnedCall, Reply};
 use sha2::{Digest as _, Sha256};
 
@@ -60,14 +60,14 @@ async fn begin(call: &Call) -> Result<Backup, Status> {
     let consistency = Consistency::Stale { max_staleness: None };
     call.check_admin_or(|known| known.user.may_back_up())?;
     let record = server.audit.begin(|| {
-        let record = call.signed(Record::new(Subject::Backup, "backup"));
+        let record = call.signed(Record::new(Category::Backup, "backup"));
         if is_led { record } else { record.with("stale: no majority") }
     })?;
     let beginning = async {
         let asked = if is_led { Consistency::Linearizable } else { consistency };
         let backup = server.api.back_up(asked).await?;
         let users = server.api.roster().users();
-        let may_have_all = |known: &Known| users.as_operator(known).user.may_back_up();
+        let may_have_all = |known: &StoredUser| users.as_operator(known).user.may_back_up();
         if call.user()?.1.is_some_and(|known| !may_have_all(&known)) {
             check_only_versioned(call, consistency).await?;
         }

@@ -10,7 +10,7 @@ use axum::http::Uri;
 use axum::response::Response;
 use axum::routing::{get, post};
 use quorate_api::status::MemberStatus;
-use quorate_api::{AdminReply, AdminRequest, Caution, OwnedCall};
+use quorate_api::{AdminReply, AdminRequest, OwnedCall, QuorumCheck};
 use serde::{Deserialize, Serialize};
 
 use crate::body::HeldBody;
@@ -104,7 +104,9 @@ async fn leave(
     if addr.is_empty() {
         return Err(Problem::bad(format!("addr is empty. Send {LEAVE}.")));
     }
-    client.change(AdminRequest::Leave { member: addr, caution: Caution::KeepMajority }).await?;
+    client
+        .change(AdminRequest::Leave { member: addr, quorum_check: QuorumCheck::KeepMajority })
+        .await?;
     Ok(answer::done())
 }
 

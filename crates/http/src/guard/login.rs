@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use axum::http::{HeaderMap, HeaderValue, header};
 use base64::prelude::{BASE64_STANDARD_NO_PAD, Engine as _};
-use quorate_api::acl::{Caller, Logins, Users};
-use quorate_api::audit::{Audit, Outcome, Record, Subject};
+use quorate_api::acl::{Authenticator, Caller, Users};
+use quorate_api::audit::{Audit, Category, Outcome, Record};
 use tokio::sync::watch;
 
 use crate::error::{Problem, ProblemKind};
@@ -19,7 +19,7 @@ pub(crate) const CHALLENGE: &str = "Basic realm=\"quorate\", charset=\"UTF-8\"";
 /// Authenticates requests.
 #[derive(Debug)]
 pub(super) struct Login {
-    logins: Logins,
+    logins: Authenticator,
     users: Option<watch::Receiver<Arc<Users>>>,
     audit: Audit,
 }
@@ -33,7 +33,7 @@ enum Given {
 impl Login {
     pub(super) fn new(options: &Options) -> Self {
         Self {
-            logins: Logins::new(options.password.as_deref(), options.is_unlocked),
+            logins: Authenticator::new(options.password.as_deref(), options.is_unlocked),
             users: options.users.clone(),
             audit: options.audit.clone(),
         }
@@ -84,9 +84,9 @@ impl Login {
         let names = &peer.certified_names;
         let (record, user) = match (&given, users.certified(names)) {
             (Given::Basic { user, .. }, _) => {
-                (Record::new(Subject::Login, "password"), users.existing_name(user))
+                (Record::new(Category::Login, "password"), users.existing_name(user))
             }
-            (Given::Bearer(_), _) => (Record::new(Subject::Login, "bearer"), None),
+            (Given::Bearer(_), _) => (Record::new(Category::Login, "bearer"), None),
             (Given::Nothing, Err(why)) if !names.is_empty() => {
                 (Record::of_certificate(names, why), None)
             }

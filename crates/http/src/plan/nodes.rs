@@ -13,7 +13,7 @@ use axum::extract::Request;
 use axum::http::Uri;
 use axum::http::request::Parts;
 use axum::response::Response;
-use quorate_api::traffic::{OBSERVERS_MAX, Observed, Observer};
+use quorate_api::traffic::{OBSERVERS_MAX, ObservedAccess, Observer};
 use quorate_api::{CommandId, Status};
 use quorate_cluster::plan::{
     EncodedTables, Layouts, ObservedTraffic, Recorder, Summary, Visibility, WATCH_MAX,
@@ -49,7 +49,7 @@ struct Attached {
 }
 
 impl Observer for Attached {
-    fn observe(&mut self, request: Observed<'_>) {
+    fn observe(&mut self, request: ObservedAccess<'_>) {
         self.recorder.observe(request);
     }
 }

@@ -1,7 +1,7 @@
 //! Tests the `/v1/cluster` and `/v1/node` endpoints.
 
 use quorate_api::status::Wish;
-use quorate_api::{AdminRequest, Caution, Error, Event, EventKind, EventPlace, Place};
+use quorate_api::{AdminRequest, Error, Event, EventKind, EventPlace, Place, QuorumCheck};
 
 use super::world::World;
 
@@ -70,7 +70,10 @@ fn join_leave_and_transfer_requests_reach_the_node() {
             addr: "10.0.0.4:7000".to_owned(),
             place: Place::AsItWishes,
         },
-        AdminRequest::Leave { member: "node 4".to_owned(), caution: Caution::KeepMajority },
+        AdminRequest::Leave {
+            member: "node 4".to_owned(),
+            quorum_check: QuorumCheck::KeepMajority,
+        },
         AdminRequest::Transfer { to: Some("node2".to_owned()) },
         AdminRequest::Transfer { to: None },
         AdminRequest::Transfer { to: None },
@@ -91,13 +94,13 @@ fn promote_demote_and_replace_requests_reach_the_node() {
     post(&mut world, "/h:2/replace", r#"{"addr":"h:3"}"#);
     assert_eq!(world.get("DELETE /v1/cluster/members/n?force=true").exact(), (204, ""));
     let join = |addr: &str, place| AdminRequest::Join { id: None, addr: addr.to_owned(), place };
-    let (member, caution) = (|name: &str| name.to_owned(), Caution::Force);
+    let (member, quorum_check) = (|name: &str| name.to_owned(), QuorumCheck::Force);
     let expected = [
         join("h:1", Place::Learner),
         AdminRequest::Promote { member: member("node 4") },
-        AdminRequest::Demote { member: member("node4"), caution },
+        AdminRequest::Demote { member: member("node4"), quorum_check },
         join("h:3", Place::Of(member("h:2"))),
-        AdminRequest::Leave { member: member("n"), caution },
+        AdminRequest::Leave { member: member("n"), quorum_check },
     ];
     assert_eq!(world.node.administered, expected);
     world.get("DELETE /v1/cluster/members/n?force=maybe").problem(400, "bad-request");

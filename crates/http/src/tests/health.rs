@@ -1,6 +1,6 @@
 //! Tests the health checks, metrics, endpoint index and served documentation.
 
-use quorate_api::placement::{LayoutStatus, Wanted};
+use quorate_api::placement::{DesiredRole, LayoutStatus};
 use quorate_api::shards::{ShardId, ShardStatus, Slots};
 use quorate_api::slot::slot;
 use quorate_api::status::{MemberStatus, Role};
@@ -93,10 +93,10 @@ fn a_voter_is_not_ready_before_it_votes_in_every_shard() {
 fn with_a_placement_a_node_waits_only_for_the_shards_that_lack_its_vote() {
     let (own, others) = (World::new().node.status.id, ["a", "b", "c"].map(str::to_owned));
     for (wanted, voters, status) in [
-        (Wanted::Voter, &others[..], 200),
-        (Wanted::Nothing, &others[..2], 200),
-        (Wanted::Voter, &others[..2], 503),
-        (Wanted::Nothing, &[own][..], 503),
+        (DesiredRole::Voter, &others[..], 200),
+        (DesiredRole::Nothing, &others[..2], 200),
+        (DesiredRole::Voter, &others[..2], 503),
+        (DesiredRole::Nothing, &[own][..], 503),
     ] {
         let mut world = World::new();
         let voter = |id: &String| MemberStatus { id: id.clone(), voter: true, ..<_>::default() };
@@ -118,7 +118,7 @@ fn a_leaderless_shard_on_other_nodes_does_not_fail_readiness() {
             shard: ShardId(number),
             slots: Slots::all().filter(|it| (it == slot(b"0a")) == (number == 2)),
             known: Status { leader, ..Status::default() }.into(),
-            wanted: Wanted::Nothing,
+            wanted: DesiredRole::Nothing,
             ..ShardStatus::default()
         };
         world.node.status.shards = (1..).zip(leaders).map(shard).collect();
@@ -143,7 +143,7 @@ fn readiness_reads_a_key_in_the_namespace_that_has_a_leader() {
         namespace: owner.namespace,
         prefixes: owner.namespaces.prefixes_of(owner.namespace),
         known: Status { leader, ..Status::default() }.into(),
-        wanted: Wanted::Nothing,
+        wanted: DesiredRole::Nothing,
         ..ShardStatus::default()
     };
     let mut world = World::new();

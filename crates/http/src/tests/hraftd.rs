@@ -1,6 +1,6 @@
 //! Tests the exact responses of the hraftd-compatible API.
 
-use quorate_api::{AdminRequest, Caution, Consistency, Place};
+use quorate_api::{AdminRequest, Consistency, Place, QuorumCheck};
 
 use super::node::{Node, idempotency};
 use super::world::World;
@@ -92,8 +92,10 @@ fn join_takes_an_address_and_maybe_an_id() {
 fn leave_takes_an_address() {
     let mut world = World::new();
     assert_eq!(world.post("POST /leave", r#"{"addr":"10.0.0.3:7000"}"#).exact(), (200, ""));
-    let leave =
-        AdminRequest::Leave { member: "10.0.0.3:7000".to_owned(), caution: Caution::KeepMajority };
+    let leave = AdminRequest::Leave {
+        member: "10.0.0.3:7000".to_owned(),
+        quorum_check: QuorumCheck::KeepMajority,
+    };
     assert_eq!(world.node.administered, [leave]);
     world.post("POST /leave", r#"{"addr":""}"#).problem(400, "bad-request");
 }

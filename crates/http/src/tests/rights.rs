@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use quorate_api::Error;
-use quorate_api::acl::{AclVersion, Known, User, Users, merge};
+use quorate_api::acl::{AclVersion, StoredUser, User, Users, merge};
 use serde_json::Value;
 use tokio::sync::watch;
 
@@ -26,7 +26,7 @@ fn users(rules: &[(&'static str, &str)]) -> Arc<Users> {
         }
         let acl_version = 100 + u64::from(name == "ann");
         let name = Bytes::from_static(name.as_bytes());
-        users.put(Known {
+        users.put(StoredUser {
             name,
             user,
             born: acl_version,

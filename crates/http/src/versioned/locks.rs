@@ -8,7 +8,7 @@ use axum::extract::Request;
 use axum::http::{StatusCode, Uri};
 use axum::response::Response;
 use bytes::Bytes;
-use quorate_api::versioned::lock::{self, Claim, Outcome};
+use quorate_api::versioned::lock::{self, LockClaim, Outcome};
 use quorate_api::versioned::watch::{WatchRequest, Watcher};
 use quorate_api::versioned::{
     self, Changes, DeleteRange, Failure, KeyRange, RangeRequest, Request as _,
@@ -92,7 +92,7 @@ pub(super) async fn acquire(
     let mut held = body::read(&client, body, limits::VALUE_BYTES_MAX).await?;
     held.release_overdraft();
     let (env, _open_ended) = open_ended(&client, &head)?;
-    let claim = Claim { name, lease, value: held.bytes.clone(), wait };
+    let claim = LockClaim { name, lease, value: held.bytes.clone(), wait };
     let detail = match lock::acquire(&Contender { client, env }, claim).await? {
         Outcome::Held(it) => {
             let (token, revision) = (Number(it.token), Number(it.revision));

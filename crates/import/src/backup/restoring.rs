@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use quorate_client::halt::{Halt, Outcome, key_name};
 use quorate_client::redis::connection::{Connection, encoded, put_command};
-use quorate_rdb::{Fill, Key, Kind, Piece, Rebuild};
+use quorate_rdb::{CommandBuilder, Key, Kind, Piece, PieceSize};
 use quorate_resp::Value;
 
 use super::Mode;
@@ -26,7 +26,7 @@ use crate::target::{self, END, Target};
 /// The source name that a restore stores in the cluster's import record.
 const SOURCE: &str = "a backup";
 /// A collection that exceeds either limit is large. The commands for a small one fit in one block.
-const SMALL_ELEMENTS_MAX: usize = 2 * Fill::ELEMENTS_MAX;
+const SMALL_ELEMENTS_MAX: usize = 2 * PieceSize::ELEMENTS_MAX;
 const SMALL_BYTES_MAX: usize = BYTES_TARGET / 2;
 /// The TTL of the temporary key, renewed with each piece, so that a killed process leaks no key.
 const ABANDONED_AFTER_MS: u64 = OUTAGE_MAX.as_secs() * 1000;
@@ -50,7 +50,7 @@ impl Commands {
     fn put_piece(
         &mut self,
         (key, piece): (&Key, &Piece),
-        rebuild: &mut Rebuild<'_>,
+        rebuild: &mut CommandBuilder<'_>,
         option: Option<&[u8]>,
     ) -> Outcome<()> {
         let unfit = |cause| Halt::Unfit(format!("{}: {cause}", key_name(key.db, &key.name)));
@@ -333,7 +333,7 @@ impl RestoreSink {
         let option = (!self.replaces && !is_renamed).then_some(b"NX".as_slice());
         let name = if is_renamed { &self.temporary(key) } else { &key.name };
         let (mut rebuild, mut commands) =
-            (Rebuild::new(name, key.deadline_ms), Commands::default());
+            (CommandBuilder::new(name, key.deadline_ms), Commands::default());
         pieces
             .iter()
             .try_for_each(|piece| commands.put_piece((key, piece), &mut rebuild, option))?;
@@ -356,7 +356,7 @@ impl RestoreSink {
         let (mut block, mut growing) = (Commands::default(), None);
         while let Some(piece) = pieces()? {
             let is_first = growing.is_none() && block.count == 0;
-            let rebuild = if is_first { Rebuild::new } else { Rebuild::onto };
+            let rebuild = if is_first { CommandBuilder::new } else { CommandBuilder::onto };
             let deadline_ms = Some(self.clock.now_ms() + ABANDONED_AFTER_MS);
             let mut more = Commands::default();
             more.put_piece((key, &piece), &mut rebuild(&temporary, deadline_ms), None)?;

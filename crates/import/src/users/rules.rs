@@ -1,7 +1,7 @@
 //! Translates a source user's ACL rules into rules for the cluster. Error messages never quote a
 //! word that could be a password.
 
-use quorate_api::acl::{self, User, Wrong};
+use quorate_api::acl::{self, RuleError, User};
 use quorate_api::limits::{USER_BYTES_MAX, USER_NAME_BYTES_MAX};
 use quorate_client::shown;
 
@@ -79,7 +79,7 @@ fn mapped(rule: &[u8], mapping: &Mapping, unknown: &mut Vec<String>) -> Result<V
         return Ok(Vec::new());
     } else if lower == b"resetdbs" || lower.starts_with(b"db=") {
         return Err("Quorate can't restrict a user to specific databases".to_owned());
-    } else if User::default().set(rule) != Err(Wrong::Unknown) {
+    } else if User::default().set(rule) != Err(RuleError::Unknown) {
         return Ok(rule.to_vec());
     }
     let shown = shown::plain(rule);

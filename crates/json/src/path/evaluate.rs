@@ -17,7 +17,7 @@ pub(super) fn select<'a>(
     wanted: usize,
     budget: &mut Budget,
 ) -> Result<Vec<Value<'a>>, Error> {
-    let mut search = Search { root, wanted, matches: Vec::new(), budget };
+    let mut search = Evaluator { root, wanted, matches: Vec::new(), budget };
     search.follow(root, steps)?;
     Ok(search.matches)
 }
@@ -28,7 +28,7 @@ pub(crate) fn clamp_index(index: i64, length: usize) -> usize {
     if index < 0 { length - distance } else { distance }
 }
 
-struct Search<'a, 'b> {
+struct Evaluator<'a, 'b> {
     root: Value<'a>,
     /// The number of matches at which the search stops.
     wanted: usize,
@@ -36,7 +36,7 @@ struct Search<'a, 'b> {
     budget: &'b mut Budget,
 }
 
-impl<'a> Search<'a, '_> {
+impl<'a> Evaluator<'a, '_> {
     fn is_done(&self) -> bool {
         self.matches.len() >= self.wanted
     }
@@ -236,7 +236,7 @@ impl<'a> Search<'a, '_> {
             Operand::Absolute(steps) => (self.root, steps),
         };
         let mut search =
-            Search { root: self.root, wanted, matches: Vec::new(), budget: self.budget };
+            Evaluator { root: self.root, wanted, matches: Vec::new(), budget: self.budget };
         search.follow(start, steps)?;
         Ok(search.matches)
     }

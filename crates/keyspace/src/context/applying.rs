@@ -6,12 +6,12 @@ use quorate_api::limits::VALUE_BYTES_MAX;
 use quorate_api::reply::ReplyCause;
 use quorate_engine::EngineError;
 
-use crate::context::stop::Stop;
-use crate::layout::copies::Copies;
+use crate::context::stop::EarlyExit;
+use crate::layout::copies::CopyArena;
 use crate::layout::record::{Encoding, Head, Record, RecordSummary};
 use crate::store::chance;
 use crate::store::event::Event;
-use crate::store::{Elements, KeyLocation, Store};
+use crate::store::{ElementCleanup, KeyLocation, Store};
 
 /// The context of a write command.
 #[derive(Debug)]
@@ -19,7 +19,7 @@ pub(crate) struct WriteContext<'a> {
     /// The store that the command reads and modifies.
     pub(crate) store: &'a mut Store,
     /// The buffer into which small parts of the reply are copied.
-    pub(crate) copies: &'a Copies,
+    pub(crate) copies: &'a CopyArena,
     /// The database the command runs in.
     pub(crate) db: u8,
     /// The command's revision, given to every record it writes.
@@ -82,7 +82,7 @@ impl WriteContext<'_> {
         place: &KeyLocation<'_>,
         kind: Kind,
         take: impl FnOnce(&Record<'_>) -> Result<T, EngineError>,
-    ) -> Result<Option<(RecordSummary, Head, T)>, Stop> {
+    ) -> Result<Option<(RecordSummary, Head, T)>, EarlyExit> {
         let Some(record) = self.store.record(place)? else { return Ok(None) };
         let brief = *record.brief();
         if brief.expired_at(self.expiry_clock()) {
@@ -128,7 +128,7 @@ impl WriteContext<'_> {
     pub(crate) fn find_string(
         &mut self,
         place: &KeyLocation<'_>,
-    ) -> Result<Option<Record<'static>>, Stop> {
+    ) -> Result<Option<Record<'static>>, EarlyExit> {
         match self.find(place)? {
             Some(record) if record.kind() != Kind::String => {
                 Err(crate::context::stop::wrong_type())
@@ -237,11 +237,11 @@ impl WriteContext<'_> {
         old: &RecordSummary,
     ) -> Result<(), EngineError> {
         self.notify(place, Event::DEL);
-        self.store.remove(place, old, Elements::Drop, self.revision)
+        self.store.remove(place, old, ElementCleanup::Drop, self.revision)
     }
 
     /// Refuses a string that would be longer than a value may be.
-    pub(crate) fn check_length(bytes: usize) -> Result<(), Stop> {
+    pub(crate) fn check_length(bytes: usize) -> Result<(), EarlyExit> {
         if bytes <= VALUE_BYTES_MAX {
             return Ok(());
         }

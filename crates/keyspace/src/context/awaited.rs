@@ -1,12 +1,12 @@
 //! Defines the types that describe the data for which a blocked command, such as BLPOP, is waiting.
 
-use crate::context::patience::Patience;
+use crate::context::patience::BlockTimeout;
 
 /// What a blocked command waits for.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BlockedOn {
     /// The command's timeout.
-    pub patience: Patience,
+    pub patience: BlockTimeout,
     /// What must arrive at one of the command's keys.
     pub kind: AwaitedKind,
     /// The maximum number of elements that the command consumes.

@@ -3,7 +3,7 @@
 //!
 //! The cost of a read depends on the data rather than on the arguments, so it is not known in
 //! advance. A thread that also serves other clients therefore assigns a budget to its reads. A read
-//! that exceeds the budget stops with [`Deferral::OverBudget`] and is retried on another thread.
+//! that exceeds the budget stops with [`DeferReason::OverBudget`] and is retried on another thread.
 //! The retry is safe because reads do not modify the state.
 //!
 //! A read that may visit any number of records has a memory limit for its reply instead. That limit
@@ -18,10 +18,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use quorate_api::limits::OUTPUT_BYTES_MAX;
 use quorate_api::{ErrorCode, Reply};
 use quorate_engine::engine::{Step, Visitor};
-use quorate_engine::{Deferral, EngineError, Found, Reader};
+use quorate_engine::{DeferReason, EngineError, FoundValue, Reader};
 use quorate_search::Interrupt;
 
-use crate::layout::copies::{Copies, ELEMENT_BYTES};
+use crate::layout::copies::{CopyArena, ELEMENT_BYTES};
 use crate::store::meter::{Meter, records_in};
 
 /// The number of records that every read may visit, even if earlier reads have used up the budget.
@@ -137,7 +137,7 @@ impl Budget {
         Self { interrupt: Some(Interrupt::new(is_due)), ..self }
     }
 
-    /// Returns whether reads fail with [`Deferral::Cancelled`].
+    /// Returns whether reads fail with [`DeferReason::Cancelled`].
     #[inline]
     #[must_use]
     pub fn is_cancelled(&self) -> bool {
@@ -152,27 +152,27 @@ impl Budget {
 }
 
 /// A reader that charges one read to its budget, and ends the read when the budget is used up.
-pub(crate) struct Budgeted<'a> {
+pub(crate) struct BudgetedReader<'a> {
     reader: &'a dyn Reader,
     budget: &'a Budget,
     meter: &'a Meter,
     /// The number of records that this read may still visit.
     left: Cell<usize>,
     /// Counts the elements of the reply, from `elements_before` on.
-    copies: &'a Copies,
+    copies: &'a CopyArena,
     elements_before: usize,
     /// True if every visited record becomes part of the reply.
     keeps_all: Cell<bool>,
     is_too_large: Cell<bool>,
 }
 
-impl<'a> Budgeted<'a> {
+impl<'a> BudgetedReader<'a> {
     /// Creates the reader for the next read, whose reply is built with `copies`.
     pub(crate) fn new(
         reader: &'a dyn Reader,
         budget: &'a Budget,
         meter: &'a Meter,
-        copies: &'a Copies,
+        copies: &'a CopyArena,
     ) -> Self {
         let left = Cell::new(budget.left.get().max(FREE).min(budget.each));
         let (elements_before, (keeps_all, is_too_large)) =
@@ -204,7 +204,7 @@ impl<'a> Budgeted<'a> {
         self.spend_bytes(1, bytes)
     }
 
-    /// Counts `bytes` that are about to be put into the reply without [`Copies::reply`].
+    /// Counts `bytes` that are about to be put into the reply without [`CopyArena::reply`].
     pub(crate) fn keep(&self, bytes: usize) -> Result<(), EngineError> {
         if !self.budget.counts_all {
             return Ok(());
@@ -217,7 +217,7 @@ impl<'a> Budgeted<'a> {
     fn check_reply(&self) -> Result<(), EngineError> {
         if self.copies.element_bytes().wrapping_sub(self.elements_before) > self.reply_bytes() {
             self.is_too_large.set(true);
-            return Err(Deferral::OverMemory.into());
+            return Err(DeferReason::OverMemory.into());
         }
         Ok(())
     }
@@ -243,7 +243,7 @@ impl<'a> Budgeted<'a> {
     /// Fails as if the budget were exhausted if a search must stop.
     pub(crate) fn check_interrupt(&self) -> Result<(), EngineError> {
         if self.budget.interrupt.as_ref().is_some_and(Interrupt::is_due) {
-            return Err(Deferral::OverBudget.into());
+            return Err(DeferReason::OverBudget.into());
         }
         Ok(())
     }
@@ -264,9 +264,9 @@ impl<'a> Budgeted<'a> {
         all.set(all.get().saturating_sub(count));
         let left = self.left.get().checked_sub(count);
         self.left.set(left.unwrap_or(0));
-        left.ok_or(Deferral::OverBudget)?;
+        left.ok_or(DeferReason::OverBudget)?;
         if self.budget.is_cancelled() {
-            return Err(Deferral::Cancelled.into());
+            return Err(DeferReason::Cancelled.into());
         }
         self.meter.spend(records)
     }
@@ -286,16 +286,17 @@ impl<'a> Budgeted<'a> {
     }
 }
 
-impl Reader for Budgeted<'_> {
-    fn get(&self, key: &[u8]) -> Result<Option<Found<'_>>, EngineError> {
+impl Reader for BudgetedReader<'_> {
+    fn get(&self, key: &[u8]) -> Result<Option<FoundValue<'_>>, EngineError> {
         let found = self.reader.get(key)?;
-        let weight = self.meter.weight(key, found.as_ref().map_or(0, Found::len));
+        let weight = self.meter.weight(key, found.as_ref().map_or(0, FoundValue::len));
         if weight > 0 && self.budget.counts_all {
             self.check_reply()?;
         }
         // A value that was read from a disk is a copy, not shared with the engine, so its size is
         // charged, too.
-        let read = if let Some(Found::Given(bytes)) = &found { records_in(bytes.len()) } else { 0 };
+        let read =
+            if let Some(FoundValue::Given(bytes)) = &found { records_in(bytes.len()) } else { 0 };
         self.spend(1 + weight.max(read)).map(|()| found)
     }
 
@@ -345,7 +346,7 @@ mod tests {
             assert!(read(keyspace, &budget(301, 1000), words).is_ok(), "{}", words[0]);
             let refused = read(keyspace, &budget(299, 1000), words);
             assert!(
-                matches!(refused, Err(EngineError::Deferred(Deferral::OverBudget))),
+                matches!(refused, Err(EngineError::Deferred(DeferReason::OverBudget))),
                 "{}",
                 words[0]
             );

@@ -8,7 +8,7 @@ use bytes::Bytes;
 
 /// The keys with `from <= key < to`. Without `to`, the range has no upper bound.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Span {
+pub(crate) struct KeySpan {
     pub(crate) from: Bytes,
     pub(crate) to: Option<Bytes>,
 }
@@ -20,8 +20,8 @@ pub(crate) const COUNT_MIN: i64 = 256;
 
 /// How many keys a range has at a revision.
 #[derive(Clone, Debug)]
-pub(crate) struct Count {
-    pub(crate) span: Span,
+pub(crate) struct RangeCount {
+    pub(crate) span: KeySpan,
     pub(crate) revision: i64,
     pub(crate) keys: i64,
 }
@@ -29,27 +29,27 @@ pub(crate) struct Count {
 /// The most recent counts, newest first. The event loop and the worker threads share this cache,
 /// which is not part of the replicated state.
 #[derive(Debug, Default)]
-pub(crate) struct Counts(Mutex<VecDeque<Count>>);
+pub(crate) struct CountCache(Mutex<VecDeque<RangeCount>>);
 
-impl Counts {
-    fn all(&self) -> MutexGuard<'_, VecDeque<Count>> {
+impl CountCache {
+    fn all(&self) -> MutexGuard<'_, VecDeque<RangeCount>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Caches the number of `keys` in `span` at `revision`.
-    pub(crate) fn remember(&self, span: Span, revision: i64, keys: i64) {
+    pub(crate) fn remember(&self, span: KeySpan, revision: i64, keys: i64) {
         if keys >= COUNT_MIN {
             let mut all = self.all();
             all.retain(|known| known.revision != revision || known.span != span);
             all.truncate(REMEMBERED_MAX - 1);
-            all.push_front(Count { span, revision, keys });
+            all.push_front(RangeCount { span, revision, keys });
         }
     }
 
     /// The remembered count for the nearest earlier page of the same list: same revision, same end,
     /// and a start at or before that of `span`.
-    pub(crate) fn earlier_page(&self, span: &Span, revision: i64) -> Option<Count> {
-        let fits = |known: &&Count| {
+    pub(crate) fn earlier_page(&self, span: &KeySpan, revision: i64) -> Option<RangeCount> {
+        let fits = |known: &&RangeCount| {
             known.revision == revision && known.span.to == span.to && known.span.from <= span.from
         };
         self.all().iter().filter(fits).max_by_key(|known| &known.span.from).cloned()
@@ -59,12 +59,13 @@ impl Counts {
     /// from `oldest` to `newest`.
     pub(crate) fn other_revision(
         &self,
-        span: &Span,
+        span: &KeySpan,
         revision: i64,
         [oldest, newest]: [i64; 2],
-    ) -> Option<Count> {
-        let fits =
-            |known: &&Count| known.span == *span && (oldest..=newest).contains(&known.revision);
+    ) -> Option<RangeCount> {
+        let fits = |known: &&RangeCount| {
+            known.span == *span && (oldest..=newest).contains(&known.revision)
+        };
         self.all()
             .iter()
             .filter(fits)

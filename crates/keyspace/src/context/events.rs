@@ -45,14 +45,14 @@ impl Event {
 
 /// What a new value replaces, which determines the keyspace events to emit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Replaced {
+pub(crate) enum OldValue {
     Nothing,
     /// A value of the same type, or of any type while `type_changed` events are off.
     Value,
     OtherType,
 }
 
-impl Replaced {
+impl OldValue {
     fn events(self) -> &'static [Event] {
         match self {
             Self::Nothing => &[],
@@ -77,22 +77,22 @@ impl WriteContext<'_> {
         place: &KeyLocation<'_>,
         old: Option<&RecordSummary>,
         kind: Kind,
-    ) -> Result<Replaced, EngineError> {
+    ) -> Result<OldValue, EngineError> {
         if old.is_none() {
-            return Ok(Replaced::Nothing);
+            return Ok(OldValue::Nothing);
         }
         // Look up the old type only if `type_changed` events are on: a blind write does not know
         // it, and the lookup may read the disk.
         let is_other = self.store.tells(Class::TypeChanged)
             && self.store.record(place)?.is_some_and(|old| old.kind() != kind);
-        Ok(if is_other { Replaced::OtherType } else { Replaced::Value })
+        Ok(if is_other { OldValue::OtherType } else { OldValue::Value })
     }
 
     /// Emits the keyspace events for `event`, which has stored a whole value at `place`.
     pub(crate) fn notify_replacing(
         &mut self,
         place: &KeyLocation<'_>,
-        replaced: Replaced,
+        replaced: OldValue,
         event: Event,
     ) {
         // For RENAME, COPY and RESTORE, Redis deletes the old key and adds a new one.
@@ -108,7 +108,7 @@ impl WriteContext<'_> {
 
     /// As `notify_replacing`, with the event of the command `id`, which has stored its result at
     /// `place`.
-    pub(crate) fn notify_result(&mut self, place: &KeyLocation<'_>, replaced: Replaced, id: Id) {
+    pub(crate) fn notify_result(&mut self, place: &KeyLocation<'_>, replaced: OldValue, id: Id) {
         if let Some(event) = Event::of_result(id) {
             self.notify_replacing(place, replaced, event);
         }
@@ -116,14 +116,14 @@ impl WriteContext<'_> {
 
     /// Emits `new` for a key that has replaced another key. For other keys, the store has already
     /// emitted that event.
-    pub(crate) fn notify_recreated(&mut self, place: &KeyLocation<'_>, replaced: Replaced) {
-        if replaced != Replaced::Nothing {
+    pub(crate) fn notify_recreated(&mut self, place: &KeyLocation<'_>, replaced: OldValue) {
+        if replaced != OldValue::Nothing {
             self.notify(place, Event::NEW);
         }
     }
 
     /// Emits the `overwritten` and `type_changed` events that apply to `replaced`.
-    pub(crate) fn notify_overwritten(&mut self, place: &KeyLocation<'_>, replaced: Replaced) {
+    pub(crate) fn notify_overwritten(&mut self, place: &KeyLocation<'_>, replaced: OldValue) {
         replaced.events().iter().for_each(|event| self.notify(place, *event));
     }
 }

@@ -5,7 +5,7 @@
 use quorate_api::Reply;
 
 use crate::context::number;
-use crate::context::stop::Stop;
+use crate::context::stop::EarlyExit;
 
 /// The unit of a time argument.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -16,7 +16,7 @@ pub(crate) enum Unit {
 
 /// The time to which the argument is added.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Origin {
+pub(crate) enum TimeBase {
     /// The entry's timestamp.
     Timestamp,
     /// 1 January 1970.
@@ -30,7 +30,7 @@ pub(crate) struct Time<'a> {
     pub(crate) text: &'a [u8],
     pub(crate) unit: Unit,
     /// The time to which the argument is relative.
-    pub(crate) origin: Origin,
+    pub(crate) origin: TimeBase,
 }
 
 impl<'a> Time<'a> {
@@ -38,10 +38,10 @@ impl<'a> Time<'a> {
     /// EXAT or PXAT.
     pub(crate) fn of_option(word: &[u8], text: &'a [u8]) -> Option<Self> {
         let words = [
-            ("EX", Unit::Seconds, Origin::Timestamp),
-            ("PX", Unit::Milliseconds, Origin::Timestamp),
-            ("EXAT", Unit::Seconds, Origin::Epoch),
-            ("PXAT", Unit::Milliseconds, Origin::Epoch),
+            ("EX", Unit::Seconds, TimeBase::Timestamp),
+            ("PX", Unit::Milliseconds, TimeBase::Timestamp),
+            ("EXAT", Unit::Seconds, TimeBase::Epoch),
+            ("PXAT", Unit::Milliseconds, TimeBase::Epoch),
         ];
         let is = |name: &str| word.eq_ignore_ascii_case(name.as_bytes());
         let (_, unit, origin) = words.into_iter().find(|(name, ..)| is(name))?;
@@ -49,7 +49,7 @@ impl<'a> Time<'a> {
     }
 
     /// The time for SET and similar commands, which refuse 0 and negative times.
-    pub(crate) fn positive(&self, now_ms: u64, name: &str) -> Result<u64, Stop> {
+    pub(crate) fn positive(&self, now_ms: u64, name: &str) -> Result<u64, EarlyExit> {
         let number = number::parse_or_error(self.text)?;
         if number <= 0 {
             return Err(invalid(name));
@@ -59,7 +59,7 @@ impl<'a> Time<'a> {
     }
 
     /// The time for EXPIRE and similar commands, which may be in the past or before 1970.
-    pub(crate) fn any(&self, now_ms: u64, name: &str) -> Result<i64, Stop> {
+    pub(crate) fn any(&self, now_ms: u64, name: &str) -> Result<i64, EarlyExit> {
         let number = number::parse_or_error(self.text)?;
         self.absolute(number, now_ms).ok_or_else(|| invalid(name))
     }
@@ -70,14 +70,14 @@ impl<'a> Time<'a> {
             Unit::Milliseconds => number,
         };
         match self.origin {
-            Origin::Timestamp => ms.checked_add_unsigned(now_ms),
-            Origin::Epoch => Some(ms),
+            TimeBase::Timestamp => ms.checked_add_unsigned(now_ms),
+            TimeBase::Epoch => Some(ms),
         }
     }
 }
 
 /// Redis' error for an invalid time.
-pub(crate) fn invalid(name: &str) -> Stop {
+pub(crate) fn invalid(name: &str) -> EarlyExit {
     Reply::err(format!("invalid expire time in '{}' command", name.to_lowercase())).into()
 }
 
@@ -100,7 +100,7 @@ impl Conditions {
     /// Only if the new time is earlier.
     const LT: u8 = 8;
 
-    pub(crate) fn parse<'a>(conditions: impl Iterator<Item = &'a [u8]>) -> Result<Self, Stop> {
+    pub(crate) fn parse<'a>(conditions: impl Iterator<Item = &'a [u8]>) -> Result<Self, EarlyExit> {
         let words = [("NX", Self::NX), ("XX", Self::XX), ("GT", Self::GT), ("LT", Self::LT)];
         let mut found = Self::default();
         for word in conditions {
@@ -145,17 +145,17 @@ mod tests {
 
     const NOW: u64 = 1_700_000_000_000;
 
-    fn time(text: &str, unit: Unit, origin: Origin) -> Time<'_> {
+    fn time(text: &str, unit: Unit, origin: TimeBase) -> Time<'_> {
         Time { text: text.as_bytes(), unit, origin }
     }
 
     #[test]
     fn relative_times_count_from_the_timestamp() {
-        let ten = time("10", Unit::Seconds, Origin::Timestamp);
+        let ten = time("10", Unit::Seconds, TimeBase::Timestamp);
         assert_eq!(ten.positive(NOW, "SET").unwrap(), NOW + 10_000);
-        let ten = time("10", Unit::Milliseconds, Origin::Timestamp);
+        let ten = time("10", Unit::Milliseconds, TimeBase::Timestamp);
         assert_eq!(ten.any(NOW, "SET").unwrap(), NOW.cast_signed() + 10);
-        let ten = time("10", Unit::Seconds, Origin::Epoch);
+        let ten = time("10", Unit::Seconds, TimeBase::Epoch);
         assert_eq!(ten.positive(NOW, "SET").unwrap(), 10_000);
     }
 
@@ -166,7 +166,7 @@ mod tests {
             ("9223372036854775", Unit::Seconds),
             ("9223372036854775807", Unit::Milliseconds),
         ] {
-            let time = time(text, unit, Origin::Timestamp);
+            let time = time(text, unit, TimeBase::Timestamp);
             assert!(time.positive(NOW, "SET").is_err(), "{text} {unit:?}");
             assert!(time.any(NOW, "SET").is_err(), "{text} {unit:?}");
         }
@@ -175,7 +175,7 @@ mod tests {
     #[test]
     fn only_expire_accepts_zero_and_negative_times() {
         for text in ["0", "-1", "-9223372036854775808"] {
-            let time = time(text, Unit::Milliseconds, Origin::Timestamp);
+            let time = time(text, Unit::Milliseconds, TimeBase::Timestamp);
             assert!(time.positive(NOW, "SET").is_err(), "{text}");
             assert!(time.any(NOW, "EXPIRE").is_ok(), "{text}");
         }

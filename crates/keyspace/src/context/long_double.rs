@@ -9,7 +9,7 @@ mod big;
 
 use std::borrow::Cow;
 
-use big::Big;
+use big::BigUint;
 
 /// The exponent of the largest finite values.
 const EXPONENT_MAX: i64 = 16_320;
@@ -54,11 +54,11 @@ impl LongDouble {
         }
         match digits {
             [b'0', b'x' | b'X', rest @ ..] => {
-                let (digits, exponent) = Scanned::new(rest, 16, b'p')?.into_parts(4)?;
-                Self::from_ratio(negative, digits, exponent, Big::from(1))
+                let (digits, exponent) = ScannedNumber::new(rest, 16, b'p')?.into_parts(4)?;
+                Self::from_ratio(negative, digits, exponent, BigUint::from(1))
             }
             digits => {
-                let (digits, exponent) = Scanned::new(digits, 10, b'e')?.into_parts(1)?;
+                let (digits, exponent) = ScannedNumber::new(digits, 10, b'e')?.into_parts(1)?;
                 // Outside this range of decimal exponents, the number overflows to infinity or
                 // underflows to zero.
                 let magnitude = digits.decimal_digits_about().saturating_add(exponent);
@@ -68,16 +68,31 @@ impl LongDouble {
                 let power = u32::try_from(exponent.unsigned_abs()).unwrap_or(0);
                 let power = if digits.is_zero() { 0 } else { power };
                 if exponent >= 0 {
-                    Self::from_ratio(negative, digits.times_power_of_ten(power), 0, Big::from(1))
+                    Self::from_ratio(
+                        negative,
+                        digits.times_power_of_ten(power),
+                        0,
+                        BigUint::from(1),
+                    )
                 } else {
-                    Self::from_ratio(negative, digits, 0, Big::from(1).times_power_of_ten(power))
+                    Self::from_ratio(
+                        negative,
+                        digits,
+                        0,
+                        BigUint::from(1).times_power_of_ten(power),
+                    )
                 }
             }
         }
     }
 
     /// `numerator / denominator * 2^exponent`, rounded.
-    fn from_ratio(negative: bool, numerator: Big, exponent: i64, denominator: Big) -> Option<Self> {
+    fn from_ratio(
+        negative: bool,
+        numerator: BigUint,
+        exponent: i64,
+        denominator: BigUint,
+    ) -> Option<Self> {
         if numerator.is_zero() {
             return Some(Self::Finite { negative, mantissa: 0, exponent: 0 });
         }
@@ -179,7 +194,7 @@ impl LongDouble {
             return "inf".into();
         };
         let mut text = if let Ok(shift) = u64::try_from(exponent) {
-            Big::from(mantissa).shifted(shift).to_decimal()
+            BigUint::from(mantissa).shifted(shift).to_decimal()
         } else {
             let scaled = u128::from(mantissa) * FRACTION_SCALE;
             let shift = u32::try_from(exponent.unsigned_abs()).unwrap_or(u32::MAX);
@@ -224,17 +239,18 @@ fn u128_low(value: u128) -> u64 {
 }
 
 /// The digits, point position and exponent of a number as written in the text.
-struct Scanned {
-    digits: Big,
+struct ScannedNumber {
+    digits: BigUint,
     any: bool,
     behind_point: i64,
     exponent: i64,
 }
 
-impl Scanned {
+impl ScannedNumber {
     /// Scans all of `text`.
     fn new(text: &[u8], base: u32, exponent_mark: u8) -> Option<Self> {
-        let mut scanned = Self { digits: Big::from(0), any: false, behind_point: 0, exponent: 0 };
+        let mut scanned =
+            Self { digits: BigUint::from(0), any: false, behind_point: 0, exponent: 0 };
         let mut point = false;
         let mut bytes = text.iter();
         for byte in bytes.by_ref() {
@@ -257,7 +273,7 @@ impl Scanned {
 
     /// The digits as an integer, and the power that it is multiplied with. Each digit after the
     /// point lowers the power by `bits`.
-    fn into_parts(self, bits: i64) -> Option<(Big, i64)> {
+    fn into_parts(self, bits: i64) -> Option<(BigUint, i64)> {
         Some((self.digits, self.exponent.checked_sub(self.behind_point * bits)?))
     }
 }

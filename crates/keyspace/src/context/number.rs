@@ -2,7 +2,7 @@
 
 use quorate_api::Reply;
 
-use crate::context::stop::Stop;
+use crate::context::stop::EarlyExit;
 
 /// The maximum number of bytes of an `i64` or a `u64` in decimal.
 const DECIMAL_BYTES_MAX: usize = 20;
@@ -34,7 +34,7 @@ pub(crate) fn parse(bytes: &[u8]) -> Option<i64> {
 }
 
 /// As [`parse`], but returns Redis' error reply for invalid input.
-pub(crate) fn parse_or_error(bytes: &[u8]) -> Result<i64, Stop> {
+pub(crate) fn parse_or_error(bytes: &[u8]) -> Result<i64, EarlyExit> {
     parse(bytes).ok_or_else(|| Reply::not_an_integer().into())
 }
 

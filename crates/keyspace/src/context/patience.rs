@@ -4,18 +4,18 @@ use std::time::Duration;
 
 use quorate_api::Reply;
 
-use crate::context::stop::Stop;
+use crate::context::stop::EarlyExit;
 
 /// The timeout of a blocking command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Patience {
+pub enum BlockTimeout {
     /// The client waits until data arrives.
     Forever,
     /// The client waits at most for this duration.
     For(Duration),
 }
 
-impl Patience {
+impl BlockTimeout {
     /// The deadline of a wait that begins at `now`; `None` if it has none.
     pub fn ends(self, now: Duration) -> Option<Duration> {
         match self {
@@ -25,7 +25,7 @@ impl Patience {
     }
 
     /// Parses a timeout in seconds, which may have a fraction.
-    pub(crate) fn of_seconds(text: &[u8]) -> Result<Self, Stop> {
+    pub(crate) fn of_seconds(text: &[u8]) -> Result<Self, EarlyExit> {
         let seconds = std::str::from_utf8(text).ok().and_then(|text| text.parse::<f64>().ok());
         let Some(seconds) = seconds.filter(|seconds| !seconds.is_nan()) else {
             return Err(Reply::err("timeout is not a float or out of range").into());
@@ -51,7 +51,7 @@ mod tests {
     #[test]
     fn only_a_timeout_of_exactly_zero_waits_forever() {
         let deadline = |text: &str| {
-            Patience::of_seconds(text.as_bytes()).ok().map(|it| it.ends(Duration::ZERO))
+            BlockTimeout::of_seconds(text.as_bytes()).ok().map(|it| it.ends(Duration::ZERO))
         };
         assert_eq!(deadline("0"), Some(None));
         assert_eq!(deadline("1e-10"), Some(Some(Duration::from_nanos(1))));

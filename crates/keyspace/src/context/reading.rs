@@ -9,24 +9,24 @@ use quorate_api::{Args, Kind, Reply};
 use quorate_engine::{EngineError, Reader};
 use xxhash_rust::xxh3::xxh3_64;
 
-use crate::context::budget::Budgeted;
-use crate::context::counts::Counts;
-use crate::context::stop::{Outcome, Stop, settle};
-use crate::layout::copies::Copies;
+use crate::context::budget::BudgetedReader;
+use crate::context::counts::CountCache;
+use crate::context::stop::{EarlyExit, Outcome, settle};
+use crate::layout::copies::CopyArena;
 use crate::layout::database::{Database, Databases};
 use crate::layout::record::Record;
 use crate::layout::{space, system_space};
 use crate::store::hint;
-use crate::store::usage::Usage;
+use crate::store::usage::AccessTable;
 
 /// The context of a read command.
 pub(crate) struct ReadContext<'a> {
     /// Reads the stored records.
     pub(crate) reader: &'a dyn Reader,
     /// The same reader as `reader`, with access to its budget.
-    pub(crate) budgeted: &'a Budgeted<'a>,
+    pub(crate) budgeted: &'a BudgetedReader<'a>,
     /// Copies of small values for the reply.
-    pub(crate) copies: &'a Copies,
+    pub(crate) copies: &'a CopyArena,
     /// The logical databases.
     pub(crate) databases: &'a Databases,
     /// The database the command runs in.
@@ -46,9 +46,9 @@ pub(crate) struct ReadContext<'a> {
     pub(crate) is_replicated: bool,
     /// This node's key usage table (LRU or LFU data), if the node keeps one and the reply may
     /// depend on it.
-    pub(crate) usage: Option<&'a Usage>,
+    pub(crate) usage: Option<&'a AccessTable>,
     /// This node's cache of key counts for versioned key ranges; `None` within an entry.
-    pub(crate) counts: Option<&'a Counts>,
+    pub(crate) counts: Option<&'a CountCache>,
     /// The hits, misses and expiries that this read has encountered so far.
     pub(crate) met: ReadStats,
 }
@@ -169,12 +169,16 @@ impl<'a> ReadContext<'a> {
     }
 
     /// The record of `key` if it is a string; the WRONGTYPE error if it is something else.
-    pub(crate) fn find_string(&self, key: &[u8]) -> Result<Option<Record<'a>>, Stop> {
+    pub(crate) fn find_string(&self, key: &[u8]) -> Result<Option<Record<'a>>, EarlyExit> {
         self.find_kind(key, Kind::String)
     }
 
     /// The record of `key` if it is of this type; the WRONGTYPE error if it is of another one.
-    pub(crate) fn find_kind(&self, key: &[u8], kind: Kind) -> Result<Option<Record<'a>>, Stop> {
+    pub(crate) fn find_kind(
+        &self,
+        key: &[u8],
+        kind: Kind,
+    ) -> Result<Option<Record<'a>>, EarlyExit> {
         match self.find(key)? {
             Some(record) if record.kind() != kind => Err(crate::context::stop::wrong_type()),
             found => Ok(found),

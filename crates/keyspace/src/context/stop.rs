@@ -6,7 +6,7 @@ use quorate_engine::EngineError;
 
 /// Ends a command early, with `?`.
 #[derive(Debug)]
-pub(crate) enum Stop {
+pub(crate) enum EarlyExit {
     /// The reply is already determined. It is usually an error reply.
     Answer(Reply),
     /// The storage engine has failed, so the replica must stop.
@@ -14,15 +14,15 @@ pub(crate) enum Stop {
 }
 
 /// The result of a command's implementation.
-pub(crate) type Outcome = Result<Reply, Stop>;
+pub(crate) type Outcome = Result<Reply, EarlyExit>;
 
-impl From<Reply> for Stop {
+impl From<Reply> for EarlyExit {
     fn from(reply: Reply) -> Self {
         Self::Answer(reply)
     }
 }
 
-impl From<EngineError> for Stop {
+impl From<EngineError> for EarlyExit {
     fn from(error: EngineError) -> Self {
         Self::Engine(error)
     }
@@ -31,8 +31,8 @@ impl From<EngineError> for Stop {
 /// Converts a handler's outcome, including an early return, into the command's reply.
 pub(crate) fn settle(outcome: Outcome) -> Result<Reply, EngineError> {
     match outcome {
-        Ok(reply) | Err(Stop::Answer(reply)) => Ok(reply),
-        Err(Stop::Engine(error)) => Err(error),
+        Ok(reply) | Err(EarlyExit::Answer(reply)) => Ok(reply),
+        Err(EarlyExit::Engine(error)) => Err(error),
     }
 }
 
@@ -42,6 +42,6 @@ pub(crate) fn wrong_arity(name: &str) -> Reply {
 }
 
 /// The WRONGTYPE error.
-pub(crate) fn wrong_type() -> Stop {
+pub(crate) fn wrong_type() -> EarlyExit {
     Reply::wrong_type().into()
 }

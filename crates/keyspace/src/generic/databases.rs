@@ -6,7 +6,7 @@ use quorate_api::{Args, CommandId, Reply};
 use crate::context::applying::WriteContext;
 use crate::context::number;
 use crate::context::reading::ReadContext;
-use crate::context::stop::{Outcome, Stop};
+use crate::context::stop::{EarlyExit, Outcome};
 use crate::store::changes::{Change, Flush};
 
 /// DBSIZE: as in Redis, expired keys count until they are removed.
@@ -66,13 +66,13 @@ fn integer(text: &[u8]) -> Option<i32> {
     number::parse(text).and_then(|number| i32::try_from(number).ok())
 }
 
-fn in_range(number: i32) -> Result<u8, Stop> {
+fn in_range(number: i32) -> Result<u8, EarlyExit> {
     let db = u8::try_from(number).ok().filter(|db| *db < DATABASES);
     db.ok_or_else(|| Reply::err("DB index is out of range").into())
 }
 
 /// The database that `text` names, for COPY and MOVE.
-pub(crate) fn parse(text: &[u8]) -> Result<u8, Stop> {
+pub(crate) fn parse(text: &[u8]) -> Result<u8, EarlyExit> {
     let number = i32::try_from(number::parse_or_error(text)?).map_err(|_| {
         let (low, high) = (i32::MIN, i32::MAX);
         Reply::err(format!("value is out of range, value must between {low} and {high}"))

@@ -5,17 +5,17 @@ use quorate_api::{Args, CommandId, Reply};
 
 use crate::context::applying::WriteContext;
 use crate::context::expiry::Conditions;
-use crate::context::expiry::{Origin, Time, Unit, rounded_seconds};
+use crate::context::expiry::{Time, TimeBase, Unit, rounded_seconds};
 use crate::context::reading::ReadContext;
 use crate::context::stop::Outcome;
 
 /// EXPIRE, PEXPIRE, EXPIREAT, PEXPIREAT key time [NX | XX | GT | LT].
 pub(crate) fn expire(on: &mut WriteContext<'_>, id: CommandId, args: Args<'_>) -> Outcome {
     let (unit, origin) = match id {
-        CommandId::Pexpire => (Unit::Milliseconds, Origin::Timestamp),
-        CommandId::Expireat => (Unit::Seconds, Origin::Epoch),
-        CommandId::Pexpireat => (Unit::Milliseconds, Origin::Epoch),
-        _ => (Unit::Seconds, Origin::Timestamp),
+        CommandId::Pexpire => (Unit::Milliseconds, TimeBase::Timestamp),
+        CommandId::Expireat => (Unit::Seconds, TimeBase::Epoch),
+        CommandId::Pexpireat => (Unit::Milliseconds, TimeBase::Epoch),
+        _ => (Unit::Seconds, TimeBase::Timestamp),
     };
     let conditions = Conditions::parse(args.iter_from(3))?;
     let when = Time { text: args.at(2), unit, origin }.any(on.now_ms, on.name)?;

@@ -8,7 +8,7 @@ use crate::context::applying::{Lifetime, WriteContext};
 use crate::context::expiry::invalid;
 use crate::context::number;
 use crate::context::reading::ReadContext;
-use crate::context::stop::{Outcome, Stop};
+use crate::context::stop::{EarlyExit, Outcome};
 use crate::layout::record::{Record, RecordSummary};
 use crate::store::KeyLocation;
 
@@ -26,7 +26,7 @@ enum Condition {
 }
 
 impl Condition {
-    fn parse(text: &[u8]) -> Result<Self, Stop> {
+    fn parse(text: &[u8]) -> Result<Self, EarlyExit> {
         match text {
             b"" => Ok(Self::None),
             b"*" => Ok(Self::Absent),

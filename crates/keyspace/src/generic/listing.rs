@@ -9,7 +9,7 @@ use std::ops::ControlFlow;
 
 use quorate_api::glob::{self, Pattern};
 use quorate_api::{Args, Reply};
-use quorate_engine::{EngineError, Found};
+use quorate_engine::{EngineError, FoundValue};
 
 use crate::context::number;
 use crate::context::reading::ReadContext;
@@ -128,7 +128,7 @@ impl Page<'_> {
     fn take(
         &mut self,
         meta: &[u8],
-        value: &Found<'_>,
+        value: &FoundValue<'_>,
     ) -> Result<Option<Interruption>, EngineError> {
         let key = space::user_key_of_meta(meta)?;
         if self.is_full() && !self.would_lose(key) {

@@ -7,7 +7,7 @@ use quorate_engine::EngineError;
 
 use crate::context::number;
 use crate::context::reading::ReadContext;
-use crate::context::stop::{Outcome, Stop, wrong_arity};
+use crate::context::stop::{EarlyExit, Outcome, wrong_arity};
 use crate::layout::record::Record;
 use crate::layout::space::{self, KeyBuf};
 use crate::types::data_type::DataType;
@@ -50,7 +50,7 @@ pub(crate) fn memory(on: &ReadContext<'_>, args: Args<'_>) -> Outcome {
         3 => SAMPLES,
         5 if is(3, "SAMPLES") => match number::parse_or_error(args.at(4))? {
             0 => usize::MAX,
-            count => usize::try_from(count).map_err(|_| Stop::from(Reply::syntax()))?,
+            count => usize::try_from(count).map_err(|_| EarlyExit::from(Reply::syntax()))?,
         },
         _ => return Ok(Reply::syntax()),
     };

@@ -51,7 +51,7 @@ const WINDOW_KEYS: usize = 1024;
 
 /// RANDOMKEY.
 pub(crate) fn randomkey(on: &ReadContext<'_>) -> Outcome {
-    let mut draw = Draw { on, chance: SplitMix::new(on.random()) };
+    let mut draw = KeyPicker { on, chance: SplitMix::new(on.random()) };
     if let Some(ranges) = on.databases.own_ranges(on.db) {
         let key = draw.among_foreign(ranges)?;
         return Ok(key.map_or(Reply::Nil, |key| Reply::Bulk(key.into())));
@@ -64,7 +64,7 @@ pub(crate) fn randomkey(on: &ReadContext<'_>) -> Outcome {
     }
     // Nearly all keys have expired, so return any live key.
     let (all, middle) = (ALL, draw.below(ALL.to));
-    for span in [Span { from: middle, ..all }, Span { to: middle, ..all }] {
+    for span in [SlotSpan { from: middle, ..all }, SlotSpan { to: middle, ..all }] {
         if let Some(key) = draw.first_visible(span)? {
             return Ok(Reply::Bulk(key.into()));
         }
@@ -74,14 +74,14 @@ pub(crate) fn randomkey(on: &ReadContext<'_>) -> Outcome {
 
 /// A range of positions in the slot index; `to` is excluded.
 #[derive(Clone, Copy)]
-struct Span {
+struct SlotSpan {
     from: u64,
     to: u64,
 }
 
-const ALL: Span = Span { from: 0, to: (SLOTS as u64) << HASH_BITS };
+const ALL: SlotSpan = SlotSpan { from: 0, to: (SLOTS as u64) << HASH_BITS };
 
-impl Span {
+impl SlotSpan {
     /// `count` slots from `first` on.
     fn slots(first: u64, count: u64) -> Self {
         Self { from: first << HASH_BITS, to: (first + count) << HASH_BITS }
@@ -99,12 +99,12 @@ struct KeySample {
 }
 
 /// The random choices of one command.
-struct Draw<'a, 'b> {
+struct KeyPicker<'a, 'b> {
     on: &'a ReadContext<'b>,
     chance: SplitMix,
 }
 
-impl Draw<'_, '_> {
+impl KeyPicker<'_, '_> {
     fn below(&mut self, bound: u64) -> u64 {
         self.chance.below(bound)
     }
@@ -180,7 +180,7 @@ impl Draw<'_, '_> {
         let slots = u64::from(SLOTS);
         let length = (slots * RUN_KEYS / keys).clamp(1, slots).next_power_of_two();
         for _ in 0..TRIES_MAX {
-            let run = Span::slots(self.below(slots / length) * length, length);
+            let run = SlotSpan::slots(self.below(slots / length) * length, length);
             let met = self.visit(run, RUN_KEYS_MAX + 1)?;
             if met.count > RUN_KEYS_MAX {
                 let filled = self.filled_slots(run, SLOTS_WEIGHED_MAX)?;
@@ -195,7 +195,7 @@ impl Draw<'_, '_> {
     }
 
     /// Visits at most `most` keys in `span`.
-    fn visit(&mut self, span: Span, most: u64) -> Result<KeySample, EngineError> {
+    fn visit(&mut self, span: SlotSpan, most: u64) -> Result<KeySample, EngineError> {
         let (on, mut met) = (self.on, KeySample::default());
         on.visit_slots(span.from..span.to, |_, position, key| {
             met.last = position;
@@ -207,20 +207,20 @@ impl Draw<'_, '_> {
 
     /// Picks a key in `span`, which has too many keys to count. The key is one of the next keys
     /// after a random position, which reduces the effect of wide gaps.
-    fn within(&mut self, span: Span) -> Result<Vec<u8>, EngineError> {
+    fn within(&mut self, span: SlotSpan) -> Result<Vec<u8>, EngineError> {
         let middle = span.from + self.below(span.to - span.from);
-        let behind = self.visit(Span { from: middle, ..span }, SAMPLE_KEYS)?;
+        let behind = self.visit(SlotSpan { from: middle, ..span }, SAMPLE_KEYS)?;
         let missing = SAMPLE_KEYS - behind.count;
         if missing == 0 {
             return Ok(behind.one);
         }
-        let ahead = self.visit(Span { to: middle, ..span }, missing)?;
+        let ahead = self.visit(SlotSpan { to: middle, ..span }, missing)?;
         let takes_ahead = self.below(behind.count + ahead.count) < ahead.count;
         Ok(if takes_ahead { ahead.one } else { behind.one })
     }
 
     /// Returns at most `most` non-empty slots in `span`, starting at a random slot.
-    fn filled_slots(&mut self, span: Span, most: usize) -> Result<Vec<u64>, EngineError> {
+    fn filled_slots(&mut self, span: SlotSpan, most: usize) -> Result<Vec<u64>, EngineError> {
         let [first, end] = [span.from, span.to].map(|position| position >> HASH_BITS);
         let start = first + self.below(end - first);
         let mut filled = Vec::new();
@@ -244,7 +244,7 @@ impl Draw<'_, '_> {
         let mut drawn = self.below(sum);
         for (slot, weight) in weighed {
             if drawn < weight {
-                return self.within(Span::slots(slot, 1)).map(Some);
+                return self.within(SlotSpan::slots(slot, 1)).map(Some);
             }
             drawn -= weight;
         }
@@ -253,14 +253,14 @@ impl Draw<'_, '_> {
 
     /// The first slot from `at` up to `end` that has keys.
     fn first_slot(&mut self, at: u64, end: u64) -> Result<Option<u64>, EngineError> {
-        let met = self.visit(Span::slots(at, end - at), 1)?;
+        let met = self.visit(SlotSpan::slots(at, end - at), 1)?;
         Ok((met.count > 0).then_some(met.last >> HASH_BITS))
     }
 
     /// Estimates the number of keys in `slot`. A few keys are counted exactly; otherwise the
     /// estimate uses the distance between the keys.
     fn weight(&mut self, slot: u64) -> Result<u64, EngineError> {
-        let span = Span::slots(slot, 1);
+        let span = SlotSpan::slots(slot, 1);
         let met = self.visit(span, SAMPLE_KEYS)?;
         if met.count < SAMPLE_KEYS {
             return Ok(met.count);
@@ -272,7 +272,7 @@ impl Draw<'_, '_> {
     }
 
     /// The first key in `span` that has not expired.
-    fn first_visible(&self, span: Span) -> Result<Option<Vec<u8>>, EngineError> {
+    fn first_visible(&self, span: SlotSpan) -> Result<Option<Vec<u8>>, EngineError> {
         let (on, physical) = (self.on, self.on.row().physical);
         for own in on.databases.own_positions(on.db, span.from..span.to) {
             let mut from = space::slot(physical, own.start, b"").as_slice().to_vec();
@@ -299,7 +299,7 @@ mod tests {
     use super::*;
     use crate::context::budget::Budget;
     use crate::keyspace::Read;
-    use crate::testing::{Dice, TestKeyspace};
+    use crate::testing::{TestKeyspace, TestRng};
 
     /// The lowest and highest allowed count of a key, relative to the mean.
     struct Bounds {
@@ -315,9 +315,9 @@ mod tests {
         }
         let mut counts: BTreeMap<Vec<u8>, u32> = BTreeMap::new();
         let (args, spec) = (OwnedArgs::new(["RANDOMKEY"]), command::lookup(b"RANDOMKEY").unwrap());
-        let mut dice = Dice(seed);
+        let mut rng = TestRng(seed);
         for _ in 0..names.len() * usize::try_from(each).unwrap() {
-            let moment = play.now_ms + dice.below(1 << 30);
+            let moment = play.now_ms + rng.below(1 << 30);
             let budget = Budget::of_a_turn();
             let read = play.keyspace.read(&budget, moment, 0, spec, args.as_args()).unwrap();
             let Read::Reply(Reply::Bulk(key)) = read else { panic!("no key (seed {seed})") };

@@ -7,14 +7,14 @@
 use quorate_api::{Args, CommandId as Id, Reply, Span, stream_fields};
 
 use crate::context::applying::WriteContext;
-use crate::context::events::Replaced;
+use crate::context::events::OldValue;
 use crate::context::expiry::invalid;
 use crate::context::number;
 use crate::context::stop::wrong_type;
-use crate::context::stop::{Outcome, Stop};
+use crate::context::stop::{EarlyExit, Outcome};
 use crate::layout::record::RecordSummary;
 use crate::types::data_type::DataType;
-use crate::types::restoring::{Elements, Old, Target, has_passed};
+use crate::types::restoring::{Elements, ReplaceMode, Target, has_passed};
 
 /// Given in place of REPLACE, this word marks the list as the result of SORT. That only changes
 /// which keyspace event is published.
@@ -23,7 +23,11 @@ pub(crate) const FOR_SORT: &[u8] = b"SORT";
 const VALUE: usize = 5;
 
 /// Converts `ttl` into a deadline. A `ttl` of 0 means no expiry.
-fn deadline(on: &WriteContext<'_>, ttl: &[u8], is_absolute: bool) -> Result<Option<u64>, Stop> {
+fn deadline(
+    on: &WriteContext<'_>,
+    ttl: &[u8],
+    is_absolute: bool,
+) -> Result<Option<u64>, EarlyExit> {
     let moment = match number::parse_u64(ttl) {
         Some(0) => return Ok(None),
         ttl if is_absolute => ttl,
@@ -53,7 +57,7 @@ pub(crate) fn restore(on: &mut WriteContext<'_>, id: Id, args: Args<'_>) -> Outc
         load(on, (key, old, expire_ms), args)?
     } else {
         let elements = Elements::of(args, VALUE, on.store.format()).ok_or_else(wrong_type)?;
-        fill(on, (key, Old::Replaced(old), expire_ms), elements)?
+        fill(on, (key, ReplaceMode::Replaced(old), expire_ms), elements)?
     };
     notify(on, key, replaced, if args.at(3) == FOR_SORT { Id::Sort } else { Id::Restore })
 }
@@ -64,7 +68,7 @@ fn load(
     on: &mut WriteContext<'_>,
     (key, old, expire_ms): (&[u8], Option<RecordSummary>, Option<u64>),
     args: Args<'_>,
-) -> Result<Replaced, Stop> {
+) -> Result<OldValue, EarlyExit> {
     let mut first = None;
     for piece in args.iter_from(VALUE) {
         let place = |at: usize| u32::try_from(at).unwrap_or(u32::MAX);
@@ -74,10 +78,10 @@ fn load(
         let elements = words
             .and_then(|words| Elements::of(words, 0, on.store.format()))
             .ok_or_else(Reply::syntax)?;
-        let old = if first.is_none() { Old::Replaced(old) } else { Old::Kept };
+        let old = if first.is_none() { ReplaceMode::Replaced(old) } else { ReplaceMode::Kept };
         first.get_or_insert(fill(on, (key, old, expire_ms), elements)?);
     }
-    Ok(first.unwrap_or(Replaced::Nothing))
+    Ok(first.unwrap_or(OldValue::Nothing))
 }
 
 /// RESTORE-PIECE key deadline <REPLACE | APPEND> type element [element ...].
@@ -94,12 +98,12 @@ pub(crate) fn restore_piece(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcom
         old.map_or(Ok(()), |old| on.remove(&place, &old))?;
         return Ok(Reply::Ok);
     }
-    let old = if is("APPEND") { Old::Kept } else { Old::Replaced(old) };
+    let old = if is("APPEND") { ReplaceMode::Kept } else { ReplaceMode::Replaced(old) };
     let replaced = fill(on, (key, old, expire_ms), elements)?;
     notify(on, key, replaced, Id::Restore)
 }
 
-fn notify(on: &mut WriteContext<'_>, key: &[u8], replaced: Replaced, id: Id) -> Outcome {
+fn notify(on: &mut WriteContext<'_>, key: &[u8], replaced: OldValue, id: Id) -> Outcome {
     let place = on.place(key);
     // If all fields of a hash have expired, there is no new value.
     if on.store.tells_any() && on.store.brief(&place)?.is_some() {
@@ -111,13 +115,13 @@ fn notify(on: &mut WriteContext<'_>, key: &[u8], replaced: Replaced, id: Id) -> 
 /// Writes the elements and the deadline of the collection at `key`.
 fn fill(
     on: &mut WriteContext<'_>,
-    (key, old, expire_ms): (&[u8], Old, Option<u64>),
+    (key, old, expire_ms): (&[u8], ReplaceMode, Option<u64>),
     elements: Elements<'_>,
-) -> Result<Replaced, Stop> {
+) -> Result<OldValue, EarlyExit> {
     let (kind, place) = (elements.kind, on.place(key));
     let replaced = match old {
-        Old::Replaced(old) => on.replaced(&place, old.as_ref(), kind)?,
-        Old::Kept => Replaced::Nothing,
+        ReplaceMode::Replaced(old) => on.replaced(&place, old.as_ref(), kind)?,
+        ReplaceMode::Kept => OldValue::Nothing,
     };
     (DataType::of(kind).restore)(on, Target { place, old, expire_ms }, elements)?;
     Ok(replaced)

@@ -7,7 +7,7 @@ use quorate_api::{Args, Reply};
 use super::scan::page;
 use crate::context::number;
 use crate::context::reading::ReadContext;
-use crate::context::stop::{Outcome, Stop};
+use crate::context::stop::{EarlyExit, Outcome};
 use crate::layout::slot::{HASH_BITS, SLOTS, slot};
 
 /// How many entries of the index are read at a time. Most slots have few keys.
@@ -50,7 +50,7 @@ fn visit(
     on: &ReadContext<'_>,
     wanted: u16,
     mut take: impl FnMut(Vec<u8>) -> ControlFlow<()>,
-) -> Result<(), Stop> {
+) -> Result<(), EarlyExit> {
     let mut from = u64::from(wanted) << HASH_BITS;
     loop {
         let (keys, next) = page(on, from, PAGE_KEYS, 0)?;

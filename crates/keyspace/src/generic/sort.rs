@@ -20,7 +20,7 @@ use self::pattern::Pattern;
 use self::request::Request;
 use crate::context::reading::ReadContext;
 use crate::context::stop::wrong_type;
-use crate::context::stop::{Outcome, Stop};
+use crate::context::stop::{EarlyExit, Outcome};
 use crate::generic::restore::FOR_SORT;
 use crate::layout::copies::COPY_BYTES_MAX;
 use crate::layout::record::Record;
@@ -75,7 +75,7 @@ fn in_order(
     on: &ReadContext<'_>,
     record: &Record<'_>,
     request: &Request<'_>,
-) -> Result<Vec<Bytes>, Stop> {
+) -> Result<Vec<Bytes>, EarlyExit> {
     // Clients can't rely on the order of a set, but it must be the same on every node.
     let (by, is_text) = match &request.by {
         Some(by) if !request.is_unsorted => (by, request.is_text),
@@ -120,7 +120,7 @@ fn as_they_lie(
     on: &ReadContext<'_>,
     record: &Record<'_>,
     request: &Request<'_>,
-) -> Result<Vec<Bytes>, Stop> {
+) -> Result<Vec<Bytes>, EarlyExit> {
     let of = |count: u64| {
         let Range { start, end } = request.range(count);
         (start as u64, (end - start) as u64)

@@ -5,10 +5,10 @@ use quorate_engine::EngineError;
 
 use super::databases;
 use crate::context::applying::WriteContext;
-use crate::context::stop::{Outcome, Stop};
+use crate::context::stop::{EarlyExit, Outcome};
 use crate::layout::record::{Head, Record, RecordSummary};
 use crate::store::event::Event;
-use crate::store::{Elements, KeyLocation};
+use crate::store::{ElementCleanup, KeyLocation};
 
 /// Puts `record` at `to`, with this command's revision, and removes it from `from`. The elements of
 /// a collection stay where they are: only the key's record moves. `left` and `came` are the
@@ -26,7 +26,7 @@ fn transfer(
     if on.store.can_replace_head(&record, &head) {
         on.store.move_long([from, to], record, old, head)?;
     } else {
-        on.store.remove(from, record.brief(), Elements::Keep, on.revision)?;
+        on.store.remove(from, record.brief(), ElementCleanup::Keep, on.revision)?;
         on.store.write(to, old, record.with_head(head))?;
     }
     on.notify_recreated(to, replaced);
@@ -53,7 +53,7 @@ pub(crate) fn rename(on: &mut WriteContext<'_>, id: CommandId, args: Args<'_>) -
 }
 
 /// The target database of MOVE.
-pub(crate) fn destination_of_move(args: Args<'_>) -> Result<u8, Stop> {
+pub(crate) fn destination_of_move(args: Args<'_>) -> Result<u8, EarlyExit> {
     databases::parse(args.at(2))
 }
 
@@ -86,7 +86,7 @@ pub(crate) struct CopyOptions {
 
 impl CopyOptions {
     /// Parses the arguments of COPY.
-    pub(crate) fn parse(args: Args<'_>) -> Result<Self, Stop> {
+    pub(crate) fn parse(args: Args<'_>) -> Result<Self, EarlyExit> {
         let mut options = Self::default();
         let mut rest = args.iter_from(COPY_DESTINATION + 1);
         while let Some(word) = rest.next() {
@@ -130,6 +130,6 @@ pub(crate) fn copy(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
     Ok(Reply::Int(1))
 }
 
-fn same_objects() -> Stop {
+fn same_objects() -> EarlyExit {
     Reply::err("source and destination objects are the same").into()
 }

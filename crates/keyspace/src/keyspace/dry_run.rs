@@ -10,18 +10,21 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use bytes::Bytes;
 use quorate_api::{Args, Reply, Spec};
-use quorate_engine::{Diversion, Engine, EngineError, Fetched, Lent, MemoryEngine, Scratch, View};
+use quorate_engine::{
+    BorrowedEngine, Engine, EngineError, FetchResult, MemoryEngine, RangeRedirect, ScratchEngine,
+    View,
+};
 
 use crate::context::budget::Budget;
 use crate::keyspace::Keyspace;
 use crate::keyspace::frozen::FetchedRecords;
-use crate::layout::revision::Moment;
-use crate::search::Indexing;
+use crate::layout::revision::EntryStamp;
+use crate::search::IndexingLimits;
 use crate::system::scripts;
 
 /// The outcome of one command in a trial, which is a dry run on the leader.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Tried {
+pub struct DryRunResult {
     /// The command's reply.
     pub reply: Reply,
     /// The command changed the state, so it must go into the entry.
@@ -33,14 +36,14 @@ pub struct Tried {
 pub struct DryRun {
     keyspace: Keyspace,
     /// The records read from disk, which are stored here when the scratch layer is dropped.
-    fetched: Arc<Mutex<Fetched>>,
+    fetched: Arc<Mutex<FetchResult>>,
 }
 
 /// An empty engine that replaces the real one while that is lent to a dry run.
 #[derive(Default)]
-pub(super) struct StandIn(Option<Box<dyn Engine>>);
+pub(super) struct EmptyEngine(Option<Box<dyn Engine>>);
 
-impl std::fmt::Debug for StandIn {
+impl std::fmt::Debug for EmptyEngine {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str("StandIn")
     }
@@ -65,14 +68,14 @@ impl DryRun {
         timestamp_ms: u64,
         expire_max: usize,
         clear_max: usize,
-        indexing: Indexing,
+        indexing: IndexingLimits,
     ) -> FetchedRecords {
         let (result, fetched) = self.run(|keyspace| {
-            keyspace.begin(Moment { index: keyspace.applied() + 1, timestamp_ms, seed: 0 });
+            keyspace.begin(EntryStamp { index: keyspace.applied() + 1, timestamp_ms, seed: 0 });
             keyspace.housekeep(expire_max, clear_max)?;
             keyspace.update_indexes(indexing)
         });
-        result.map_or_else(|error| Fetched::failed(error).into(), |()| fetched)
+        result.map_or_else(|error| FetchResult::failed(error).into(), |()| fetched)
     }
 }
 
@@ -92,7 +95,7 @@ impl Keyspace {
     /// Within an entry.
     pub fn dry_run_here<T>(&mut self, work: impl FnOnce(&mut Self) -> T) -> T {
         let stand_in = self.stand_in.0.take().unwrap_or_else(|| Box::new(MemoryEngine::new()));
-        let (lent, home) = Lent::new(self.store.replace_engine(stand_in));
+        let (lent, home) = BorrowedEngine::new(self.store.replace_engine(stand_in));
         let mut run = self.dry_run_on(Box::new(lent), None);
         let result = work(&mut run.keyspace);
         self.store.meter().add(run.keyspace.spent());
@@ -103,9 +106,13 @@ impl Keyspace {
     }
 
     /// Puts a scratch layer on `base`, which has the records of this state.
-    pub(crate) fn dry_run_on(&self, base: Box<dyn View>, diversion: Option<Diversion>) -> DryRun {
+    pub(crate) fn dry_run_on(
+        &self,
+        base: Box<dyn View>,
+        diversion: Option<RangeRedirect>,
+    ) -> DryRun {
         let fetched = Arc::default();
-        let mut scratch = Scratch::new(base, &fetched);
+        let mut scratch = ScratchEngine::new(base, &fetched);
         diversion.into_iter().for_each(|diversion| scratch.divert(diversion));
         DryRun { keyspace: Self::of(self.store.over(Box::new(scratch))), fetched }
     }
@@ -126,13 +133,13 @@ impl Keyspace {
         spec: &'static Spec,
         args: Args<'_>,
         draw: u64,
-    ) -> Result<Tried, EngineError> {
+    ) -> Result<DryRunResult, EngineError> {
         let (reply, has_changed) = if spec.is_write() {
             self.apply_if_it_changes(db, spec, args)?
         } else {
             (self.look_again(budget, db, spec, args, draw)?, false)
         };
-        Ok(Tried { reply, has_changed })
+        Ok(DryRunResult { reply, has_changed })
     }
 
     /// The script with this SHA1, in hexadecimal digits, and whether its use must be logged with

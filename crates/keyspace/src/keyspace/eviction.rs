@@ -8,7 +8,7 @@ use quorate_api::{EvictionPolicy, EvictionSettings};
 
 use super::Keyspace;
 use crate::store::eviction::CONFIGURED;
-use crate::store::usage::Usage;
+use crate::store::usage::AccessTable;
 
 impl Keyspace {
     /// The cluster's `maxmemory-policy`.
@@ -46,7 +46,7 @@ impl Keyspace {
     }
 
     /// Returns the key usage table (LRU or LFU data), if the policy needs one.
-    pub fn usage(&self) -> Option<&Arc<Usage>> {
+    pub fn usage(&self) -> Option<&Arc<AccessTable>> {
         self.store.system.eviction.usage.as_ref()
     }
 
@@ -61,7 +61,7 @@ impl Keyspace {
 
     /// Replaces the usage table `old` with `new`, unless a change of policy has already replaced
     /// it.
-    pub fn replace_usage(&mut self, old: &Arc<Usage>, new: Usage) {
+    pub fn replace_usage(&mut self, old: &Arc<AccessTable>, new: AccessTable) {
         if let Some(usage) =
             self.store.system.eviction.usage.as_mut().filter(|it| Arc::ptr_eq(it, old))
         {

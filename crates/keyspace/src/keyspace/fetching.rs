@@ -2,7 +2,7 @@
 
 use quorate_api::key_events::Class;
 use quorate_api::limits::DATABASES;
-use quorate_engine::{EngineError, Fetch, Prefetch};
+use quorate_engine::{EngineError, FetchJob, Prefetch};
 
 use super::Keyspace;
 use crate::commands::read_set::{self, Access};
@@ -54,7 +54,7 @@ impl Keyspace {
 
     /// The disk reads that bring `needs` into memory, as planned by
     /// [`quorate_engine::Background::fetch`].
-    pub fn fetch(&mut self, needs: &[Prefetch]) -> Option<Fetch> {
+    pub fn fetch(&mut self, needs: &[Prefetch]) -> Option<FetchJob> {
         self.store.engine_mut().background_mut()?.fetch(needs)
     }
 

@@ -1,7 +1,7 @@
 //! Reports keyspace statistics, which the node uses for INFO, for metrics and to schedule
 //! housekeeping.
 
-use quorate_engine::{Deferral, EngineError};
+use quorate_engine::{DeferReason, EngineError};
 
 use super::Keyspace;
 use crate::system::housekeep;
@@ -23,7 +23,7 @@ pub struct Counters {
 
 /// The key counts of a logical database.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct DatabaseFigures {
+pub struct DatabaseStats {
     /// The database number.
     pub db: u8,
     /// Keys, expired ones included until they are removed (as Redis counts).
@@ -57,10 +57,10 @@ impl Keyspace {
     }
 
     /// The logical databases that have keys.
-    pub fn databases(&self) -> Vec<DatabaseFigures> {
+    pub fn databases(&self) -> Vec<DatabaseStats> {
         let rows = self.store.system.databases.get().rows();
         rows.filter(|(_, row)| row.keys > 0)
-            .map(|(db, row)| DatabaseFigures { db, keys: row.keys, expiring: row.expiring })
+            .map(|(db, row)| DatabaseStats { db, keys: row.keys, expiring: row.expiring })
             .collect()
     }
 
@@ -105,7 +105,7 @@ impl Keyspace {
     pub fn try_housekeeping_due(&self, now_ms: u64) -> Result<bool, EngineError> {
         // The check searches indexes, whose ranges no cache keeps, so it may have to read the disk.
         if self.may_be_cold() {
-            return Err(Deferral::NotInMemory.into());
+            return Err(DeferReason::NotInMemory.into());
         }
         self.housekeeping_due(now_ms)
     }

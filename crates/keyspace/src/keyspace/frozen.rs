@@ -6,30 +6,30 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use quorate_api::{Args, Spec};
-use quorate_engine::{EngineError, Fetched, Reader, View};
+use quorate_engine::{EngineError, FetchResult, Reader, View};
 
 use crate::commands;
-use crate::context::budget::{Budget, Budgeted};
-use crate::context::counts::Counts;
+use crate::context::budget::{Budget, BudgetedReader};
+use crate::context::counts::CountCache;
 use crate::context::reading::{ReadContext, ReadStats};
 use crate::keyspace::code::StoredCode;
 use crate::keyspace::{Read, refusal};
-use crate::layout::copies::Copies;
+use crate::layout::copies::CopyArena;
 use crate::layout::database::Databases;
 use crate::layout::space;
 use crate::store::eviction::Eviction;
 use crate::store::meter::Meter;
-use crate::store::usage::Usage;
+use crate::store::usage::AccessTable;
 
 /// A state from which a read is served between entries.
-pub(crate) struct StateRead<'a> {
+pub(crate) struct ReadSource<'a> {
     pub(crate) reader: &'a dyn Reader,
     pub(crate) budget: &'a Budget,
     pub(crate) meter: &'a Meter,
-    pub(crate) copies: &'a Copies,
+    pub(crate) copies: &'a CopyArena,
     pub(crate) databases: &'a Databases,
-    pub(crate) usage: Option<&'a Usage>,
-    pub(crate) counts: &'a Counts,
+    pub(crate) usage: Option<&'a AccessTable>,
+    pub(crate) counts: &'a CountCache,
     pub(crate) timestamp_ms: u64,
     /// The revision of the state.
     pub(crate) seen: u64,
@@ -37,7 +37,7 @@ pub(crate) struct StateRead<'a> {
     pub(crate) draw: u64,
 }
 
-impl StateRead<'_> {
+impl ReadSource<'_> {
     /// Executes a read command. Calls `count` with the hits and misses, unless the read must be
     /// repeated at a later timestamp.
     pub(crate) fn read(
@@ -72,7 +72,7 @@ impl StateRead<'_> {
         name: &'static str,
         look: impl FnOnce(&ReadContext<'_>) -> Result<T, EngineError>,
     ) -> Result<T, EngineError> {
-        let reader = Budgeted::new(self.reader, self.budget, self.meter, self.copies);
+        let reader = BudgetedReader::new(self.reader, self.budget, self.meter, self.copies);
         look(&ReadContext {
             reader: &reader,
             budgeted: &reader,
@@ -93,7 +93,7 @@ impl StateRead<'_> {
 }
 
 /// The state after one entry or within it, for reads on another thread.
-pub struct Frozen {
+pub struct FrozenView {
     view: Box<dyn View>,
     databases: Databases,
     eviction: Eviction,
@@ -101,13 +101,13 @@ pub struct Frozen {
     /// The revision of the state.
     seen: u64,
     draws: Cell<u64>,
-    copies: Copies,
-    counts: Arc<Counts>,
+    copies: CopyArena,
+    counts: Arc<CountCache>,
     hits: Cell<u64>,
     misses: Cell<u64>,
 }
 
-impl std::fmt::Debug for Frozen {
+impl std::fmt::Debug for FrozenView {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "Frozen(at {})", self.view.applied())
     }
@@ -117,28 +117,28 @@ impl std::fmt::Debug for Frozen {
 /// counts. Pass them to [`crate::Keyspace::admit`].
 #[derive(Debug, Default)]
 pub struct FetchedRecords {
-    pub(crate) records: Fetched,
+    pub(crate) records: FetchResult,
     pub(crate) hits: u64,
     pub(crate) misses: u64,
 }
 
-impl From<Fetched> for FetchedRecords {
-    fn from(records: Fetched) -> Self {
+impl From<FetchResult> for FetchedRecords {
+    fn from(records: FetchResult) -> Self {
         Self { records, ..Self::default() }
     }
 }
 
-impl Frozen {
+impl FrozenView {
     pub(crate) fn new(
         view: Box<dyn View>,
         databases: Databases,
         eviction: Eviction,
-        counts: Arc<Counts>,
+        counts: Arc<CountCache>,
         (timestamp_ms, seen): (u64, u64),
         draw: u64,
     ) -> Self {
         let zero = || Cell::new(0);
-        let (copies, draws) = (Copies::default(), Cell::new(draw << 16));
+        let (copies, draws) = (CopyArena::default(), Cell::new(draw << 16));
         Self {
             view,
             databases,
@@ -197,10 +197,10 @@ impl Frozen {
         )
     }
 
-    fn state<'a>(&'a self, budget: &'a Budget, meter: &'a Meter) -> StateRead<'a> {
+    fn state<'a>(&'a self, budget: &'a Budget, meter: &'a Meter) -> ReadSource<'a> {
         let draw = self.draws.get().wrapping_add(1);
         self.draws.set(draw);
-        StateRead {
+        ReadSource {
             reader: &*self.view,
             budget,
             meter,

@@ -1,15 +1,15 @@
 //! Lets the caller limit the work and memory of commands, and reports how much of each the commands
 //! have used (`docs/design/event-loop.md`).
 
-use quorate_engine::{Deferral, EngineError};
+use quorate_engine::{DeferReason, EngineError};
 
 use crate::keyspace::Keyspace;
-use crate::store::meter::{Spent, records_in};
+use crate::store::meter::{WorkDone, records_in};
 
 impl Keyspace {
     /// Returns the work counted since the last [`Keyspace::take_spent`], including the work of dry
     /// runs.
-    pub fn spent(&self) -> Spent {
+    pub fn spent(&self) -> WorkDone {
         self.store.meter().spent()
     }
 
@@ -17,14 +17,14 @@ impl Keyspace {
     ///
     /// # Panics
     /// Within an entry.
-    pub fn take_spent(&mut self) -> Spent {
+    pub fn take_spent(&mut self) -> WorkDone {
         assert!(self.is_between_entries(), "the limit of an entry depends on the count");
         self.store.meter().take()
     }
 
     /// Counts work that did not go through the engine, as the equivalent of `records` records.
     pub fn count_work(&self, records: u64) {
-        self.store.meter().add(Spent { records, excess: 0 });
+        self.store.meter().add(WorkDone { records, excess: 0 });
     }
 
     /// Makes subsequent commands of a dry run fail with [`EngineError::Deferred`] if they take too
@@ -46,7 +46,7 @@ impl Keyspace {
     /// [`EngineError::Deferred`]: there is no memory for the reply.
     pub fn keep_reply(&mut self, bytes: usize) -> Result<(), EngineError> {
         let records = records_in(bytes);
-        self.store.meter().add(Spent { records, excess: records });
+        self.store.meter().add(WorkDone { records, excess: records });
         self.store.metered_mut().keep_reply(bytes)
     }
 
@@ -67,7 +67,7 @@ impl Keyspace {
     }
 
     /// Returns the limit that caused a command to be aborted, if any.
-    pub fn exceeded(&self) -> Option<Deferral> {
+    pub fn exceeded(&self) -> Option<DeferReason> {
         self.store.meter().exceeded()
     }
 }

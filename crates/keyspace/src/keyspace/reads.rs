@@ -8,11 +8,11 @@ use quorate_engine::{EngineError, View};
 
 use super::{Keyspace, OpenEntry, refusal};
 use crate::commands;
-use crate::context::budget::{Budget, Budgeted};
+use crate::context::budget::{Budget, BudgetedReader};
 use crate::context::reading::{ReadContext, ReadStats};
-use crate::keyspace::frozen::{Frozen, StateRead};
-use crate::layout::revision::{Moment, revision, revision_after};
-use crate::store::usage::Usage;
+use crate::keyspace::frozen::{FrozenView, ReadSource};
+use crate::layout::revision::{EntryStamp, revision, revision_after};
+use crate::store::usage::AccessTable;
 
 /// The result of a read.
 #[derive(Clone, Debug, PartialEq)]
@@ -77,21 +77,21 @@ impl Keyspace {
         self.state(budget).look(self.timestamp_ms(), db, "", look)
     }
 
-    pub(crate) fn state<'a>(&'a self, budget: &'a Budget) -> StateRead<'a> {
+    pub(crate) fn state<'a>(&'a self, budget: &'a Budget) -> ReadSource<'a> {
         assert!(self.open.is_none(), "reads come between entries");
         self.applied_state(budget)
     }
 
     /// The state within the current entry, for internal reads whose results no client sees.
-    pub(crate) fn state_within<'a>(&'a self, budget: &'a Budget) -> StateRead<'a> {
+    pub(crate) fn state_within<'a>(&'a self, budget: &'a Budget) -> ReadSource<'a> {
         let (timestamp_ms, seen) = (self.entry().moment.timestamp_ms, self.revision_within());
-        StateRead { reader: self.engine(), timestamp_ms, seen, ..self.applied_state(budget) }
+        ReadSource { reader: self.engine(), timestamp_ms, seen, ..self.applied_state(budget) }
     }
 
-    fn applied_state<'a>(&'a self, budget: &'a Budget) -> StateRead<'a> {
+    fn applied_state<'a>(&'a self, budget: &'a Budget) -> ReadSource<'a> {
         let draw = self.draws.get().wrapping_add(1);
         self.draws.set(draw);
-        StateRead {
+        ReadSource {
             reader: self.engine().resident(),
             budget,
             meter: self.store.meter(),
@@ -159,10 +159,10 @@ impl Keyspace {
         spec: &'static Spec,
         args: Args<'_>,
         [seen, draw]: [u64; 2],
-        usage: Option<&Usage>,
+        usage: Option<&AccessTable>,
     ) -> Result<Reply, EngineError> {
-        let Moment { timestamp_ms: now_ms, seed, .. } = self.entry().moment;
-        let reader = Budgeted::new(self.engine(), budget, self.store.meter(), &self.copies);
+        let EntryStamp { timestamp_ms: now_ms, seed, .. } = self.entry().moment;
+        let reader = BudgetedReader::new(self.engine(), budget, self.store.meter(), &self.copies);
         let reading = ReadContext {
             reader: &reader,
             budgeted: &reader,
@@ -189,7 +189,7 @@ impl Keyspace {
     ///
     /// # Panics
     /// Within an entry.
-    pub fn freeze(&self) -> Frozen {
+    pub fn freeze(&self) -> FrozenView {
         self.freeze_on(self.view(), (self.timestamp_ms(), revision_after(self.applied())))
     }
 
@@ -198,17 +198,17 @@ impl Keyspace {
     ///
     /// # Panics
     /// Outside of an entry.
-    pub fn freeze_within(&self) -> Option<Frozen> {
+    pub fn freeze_within(&self) -> Option<FrozenView> {
         let moment = (self.entry().moment.timestamp_ms, self.revision_within());
         Some(self.freeze_on(self.engine().view_within_batch()?, moment))
     }
 
-    fn freeze_on(&self, view: Box<dyn View>, timestamp_and_revision: (u64, u64)) -> Frozen {
+    fn freeze_on(&self, view: Box<dyn View>, timestamp_and_revision: (u64, u64)) -> FrozenView {
         let draw = self.draws.get().wrapping_add(1);
         self.draws.set(draw);
         let databases = self.store.system.databases.get().clone();
         let (eviction, counts) = (self.store.system.eviction.clone(), Arc::clone(&self.counts));
-        Frozen::new(view, databases, eviction, counts, timestamp_and_revision, draw)
+        FrozenView::new(view, databases, eviction, counts, timestamp_and_revision, draw)
     }
 
     fn count(&self, met: &ReadStats, db: u8, spec: &Spec, args: Args<'_>) {

@@ -9,7 +9,7 @@ use super::Keyspace;
 use crate::layout::search_index::{Index, decode_slices};
 use crate::layout::space::damaged;
 use crate::layout::system_space;
-use crate::search::{self, Indexing};
+use crate::search::{self, IndexingLimits};
 
 /// The command that created a search index.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -28,14 +28,14 @@ impl Keyspace {
     ///
     /// # Panics
     /// Outside of an entry.
-    pub fn update_indexes(&mut self, limits: Indexing) -> Result<(), EngineError> {
+    pub fn update_indexes(&mut self, limits: IndexingLimits) -> Result<(), EngineError> {
         let seed = self.entry().moment.index;
         search::update(&mut self.store, limits, seed)
     }
 
     /// Returns true if [`Keyspace::update_indexes`] has work that `limits` permit, whatever their
-    /// [`Indexing::records_max`].
-    pub fn has_index_work(&self, limits: Indexing) -> bool {
+    /// [`IndexingLimits::records_max`].
+    pub fn has_index_work(&self, limits: IndexingLimits) -> bool {
         let mut indexes = self.store.indexes().all().iter();
         indexes.any(|index| search::has_work(&self.store, &index.state, limits))
     }

@@ -16,7 +16,7 @@ const SKIPPED_PER_SECOND: i64 = 100_000;
 
 /// The counters of the versioned keys.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct VersionedFigures {
+pub struct VersionedStats {
     /// The current revision.
     pub revision: i64,
     /// The oldest revision that can be watched, or 0. After an import it is `revision + 1`.
@@ -40,10 +40,10 @@ pub struct VersionedFigures {
 impl Keyspace {
     /// Returns the counters of the versioned keys, without reading any record.
     #[inline]
-    pub fn versioned(&self) -> VersionedFigures {
+    pub fn versioned(&self) -> VersionedStats {
         let is_foreign = self.store.system.databases.get().has_foreign_versioned();
         let state = if is_foreign { &State::UNUSED } else { &self.store.system.versioned };
-        VersionedFigures {
+        VersionedStats {
             revision: state.revision,
             compacted: state.compacted.max(0),
             keys: state.keys.cast_unsigned(),

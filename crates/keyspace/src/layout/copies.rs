@@ -8,7 +8,7 @@ use std::cell::{Cell, RefCell};
 
 use bytes::{Bytes, BytesMut};
 use quorate_api::Reply;
-use quorate_engine::Found;
+use quorate_engine::FoundValue;
 
 /// Longer values are shared instead of copied.
 pub(crate) const COPY_BYTES_MAX: usize = 1024;
@@ -18,13 +18,13 @@ const CHUNK_BYTES: usize = 32 * 1024;
 pub(crate) const ELEMENT_BYTES: usize = 40;
 
 #[derive(Debug, Default)]
-pub(crate) struct Copies {
+pub(crate) struct CopyArena {
     /// The chunk that is being filled.
     chunk: RefCell<BytesMut>,
     element_bytes: Cell<usize>,
 }
 
-impl Copies {
+impl CopyArena {
     /// A reply with a copy of `bytes`. Allocating memory for each of a million replies would take
     /// longer than everything else, and so would freeing it.
     pub(crate) fn reply(&self, bytes: &[u8]) -> Reply {
@@ -43,7 +43,7 @@ impl Copies {
     }
 
     /// Returns `value` as owned bytes. A small value is copied, and a large value is shared.
-    pub(crate) fn keep(&self, value: &Found<'_>) -> Bytes {
+    pub(crate) fn keep(&self, value: &FoundValue<'_>) -> Bytes {
         if value.len() <= COPY_BYTES_MAX { self.copy(value) } else { value.to_bytes() }
     }
 
@@ -82,7 +82,7 @@ mod tests {
 
     #[test]
     fn copies_stay_intact_while_other_copies_are_made_and_dropped() {
-        let copies = Copies::default();
+        let copies = CopyArena::default();
         let value = |n: usize| vec![u8::try_from(n % 251).unwrap(); n % COPY_BYTES_MAX];
         let mut kept = Vec::new();
         for n in 0..2_000 {
@@ -98,7 +98,7 @@ mod tests {
 
     #[test]
     fn a_chunk_is_used_again_when_its_copies_are_gone() {
-        let copies = Copies::default();
+        let copies = CopyArena::default();
         let first = copies.copy(&[1; 1000]).as_ptr();
         let again = (0..200).any(|_| copies.copy(&[2; 1000]).as_ptr() == first);
         assert!(again, "200 KB went through chunks of 32 KiB");

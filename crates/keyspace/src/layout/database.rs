@@ -12,8 +12,8 @@ use quorate_api::prefix::PrefixSet;
 use quorate_api::shards::KeySet;
 
 use crate::layout::codec::Decoder;
-use crate::layout::foreign::{Foreign, SplitCounts, part_of};
-use crate::layout::index_counts::{IndexCounts, Tally};
+use crate::layout::foreign::{ForeignRecords, SplitCounts, part_of};
+use crate::layout::index_counts::{IndexCounts, KeyCount};
 use crate::layout::key_set::{self, ALL_SLOTS, Coverage, KeyRanges};
 use crate::layout::search_index::Indexes;
 use crate::layout::slot::HASH_BITS;
@@ -46,12 +46,12 @@ pub(crate) struct Database {
 
 impl Database {
     #[inline]
-    fn tally(&self) -> Tally {
-        Tally { keys: self.keys, expiring: self.expiring }
+    fn tally(&self) -> KeyCount {
+        KeyCount { keys: self.keys, expiring: self.expiring }
     }
 
     #[inline]
-    pub(crate) fn set_tally(&mut self, Tally { keys, expiring }: Tally) {
+    pub(crate) fn set_tally(&mut self, KeyCount { keys, expiring }: KeyCount) {
         (self.keys, self.expiring) = (keys, expiring);
     }
 }
@@ -64,7 +64,7 @@ pub(crate) struct Databases {
     /// True while nothing may expire, because an import follows a source that decides what expires.
     pub(crate) holds_expiry: bool,
     /// The foreign keys. Set from a split until its foreign keys are removed.
-    pub(crate) foreign: Option<Box<Foreign>>,
+    pub(crate) foreign: Option<Box<ForeignRecords>>,
     /// The key counts of a split's sides. Set from the preparation of the split until its foreign
     /// keys may be removed.
     pub(crate) counts: Option<Box<SplitCounts>>,
@@ -131,7 +131,7 @@ impl Databases {
         self.rows().find(|(_, row)| row.physical == physical).map(|(db, _)| db)
     }
 
-    /// Updates the key counts for the index record `index` of `key`, as [`Tally::count`] does.
+    /// Updates the key counts for the index record `index` of `key`, as [`KeyCount::count`] does.
     #[inline]
     pub(crate) fn count(&mut self, db: u8, key: &[u8], index: &[u8], change: i64) {
         let has_subsets =
@@ -182,7 +182,7 @@ impl Databases {
             }
         };
         let fresh = Database { physical, keys: 0, expiring: 0, changed: revision };
-        self.foreign_tally_mut(db).into_iter().for_each(|tally| *tally = Tally::default());
+        self.foreign_tally_mut(db).into_iter().for_each(|tally| *tally = KeyCount::default());
         self.counts.iter_mut().for_each(|split| split.counts.clear(db));
         self.cache_counts.iter_mut().for_each(|counts| counts.clear(db));
         Ok(std::mem::replace(self.row_mut(db), fresh).physical)
@@ -236,7 +236,7 @@ impl Databases {
         }
         if flags & HAS_FOREIGN != 0 {
             let has_table = flags & FOREIGN_HAS_TABLE != 0;
-            all.foreign = Some(Box::new(Foreign::read(&mut decoder, has_table)?));
+            all.foreign = Some(Box::new(ForeignRecords::read(&mut decoder, has_table)?));
         }
         if flags & HAS_COUNTS != 0 {
             let has_tables = flags & COUNTS_HAVE_TABLES != 0;
@@ -258,7 +258,7 @@ impl Databases {
     /// Returns the number of cache keys in `db`. Until the keys are counted, the result includes
     /// all keys of the database, so that writes wait for eviction instead of failing.
     #[inline]
-    pub(crate) fn cache_tally(&self, db: u8) -> Tally {
+    pub(crate) fn cache_tally(&self, db: u8) -> KeyCount {
         let all = self.row(db).tally();
         if self.caches.is_empty() {
             return all;
@@ -267,7 +267,7 @@ impl Databases {
             Some(_) if self.is_counting_caches() => all,
             Some(counted) => *counted,
             None if self.caches.contains(db, b"") => all,
-            None => Tally::default(),
+            None => KeyCount::default(),
         }
     }
 
@@ -337,17 +337,17 @@ impl Databases {
         self.logical(physical).filter(|db| !self.is_foreign(*db, key))
     }
 
-    pub(crate) fn foreign_tally(&self, db: u8) -> Tally {
+    pub(crate) fn foreign_tally(&self, db: u8) -> KeyCount {
         let tally = self.foreign.as_ref().and_then(|it| it.tallies.get(usize::from(db)));
         tally.copied().unwrap_or_default()
     }
 
-    fn foreign_tally_mut(&mut self, db: u8) -> Option<&mut Tally> {
+    fn foreign_tally_mut(&mut self, db: u8) -> Option<&mut KeyCount> {
         self.foreign.as_mut()?.tallies.get_mut(usize::from(db))
     }
 
     /// Returns the key counts of `db`, including foreign keys.
-    pub(crate) fn whole(&self, db: u8) -> Tally {
+    pub(crate) fn whole(&self, db: u8) -> KeyCount {
         self.row(db).tally().plus(self.foreign_tally(db))
     }
 
@@ -436,8 +436,8 @@ mod tests {
     #[test]
     fn foreign_versioned_keys_do_not_prevent_a_swap() {
         let owning = |own| {
-            let tallies = [Tally::default(); ROWS];
-            let foreign = Foreign { own, has_versioned: true, tallies, removal: None };
+            let tallies = [KeyCount::default(); ROWS];
+            let foreign = ForeignRecords { own, has_versioned: true, tallies, removal: None };
             Databases { foreign: Some(Box::new(foreign)), ..Databases::default() }
         };
         assert!(owning(KeySet::all()).can_swap(0));

@@ -9,24 +9,24 @@ use quorate_api::limits::DATABASES;
 use quorate_api::shards::{KeySet, Slots};
 
 use crate::layout::codec::{Decoder, put_slice};
-use crate::layout::index_counts::{IndexCounts, Tally};
+use crate::layout::index_counts::{IndexCounts, KeyCount};
 use crate::layout::key_set::{self, Coverage};
 
 /// The records that a Raft group still stores although another group owns them.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Foreign {
+pub(crate) struct ForeignRecords {
     /// The keys that are not foreign.
     pub(crate) own: KeySet,
     /// True if versioned keys are stored here and are foreign.
     pub(crate) has_versioned: bool,
     /// The foreign key counts of each database. The database's row does not include these keys.
-    pub(crate) tallies: [Tally; DATABASES as usize],
+    pub(crate) tallies: [KeyCount; DATABASES as usize],
     /// The key at which removal continues, in the first database that has foreign keys. `None`
     /// while the keys must stay.
     pub(crate) removal: Option<Bytes>,
 }
 
-impl Foreign {
+impl ForeignRecords {
     pub(crate) fn has(&self, db: u8, key: &[u8]) -> bool {
         !self.own.contains(db, key)
     }
@@ -51,9 +51,9 @@ impl Foreign {
     pub(crate) fn read(decoder: &mut Decoder<'_>, has_table: bool) -> Option<Self> {
         let own = key_set::read(decoder, has_table)?;
         let has_versioned = decoder.u8()? != 0;
-        let mut tallies = [Tally::default(); DATABASES as usize];
+        let mut tallies = [KeyCount::default(); DATABASES as usize];
         for tally in &mut tallies {
-            *tally = Tally::read(decoder)?;
+            *tally = KeyCount::read(decoder)?;
         }
         let removal =
             if decoder.u8()? == 0 { None } else { Some(Bytes::copy_from_slice(decoder.slice()?)) };
@@ -97,10 +97,10 @@ impl SplitCounts {
     }
 
     /// Returns the counted keys of `set` in `db`, or `None` unless `set` is a union of parts there.
-    pub(crate) fn sum(&self, set: &KeySet, db: u8) -> Option<Tally> {
+    pub(crate) fn sum(&self, set: &KeySet, db: u8) -> Option<KeyCount> {
         let tallies = self.counts.tallies(db)?;
         let mut parts = key_set::partition(set, &self.parts, db)?.into_iter();
-        parts.try_fold(Tally::default(), |sum, part| Some(sum.plus(*tallies.get(part)?)))
+        parts.try_fold(KeyCount::default(), |sum, part| Some(sum.plus(*tallies.get(part)?)))
     }
 
     pub(crate) fn put(&self, out: &mut Vec<u8>) {
@@ -131,7 +131,7 @@ impl SplitCounts {
         let mut tallies = Vec::new();
         while !decoder.is_empty() {
             parts.push(of_slots(key_set::read_slots(decoder)?));
-            tallies.push(Tally::read(decoder)?);
+            tallies.push(KeyCount::read(decoder)?);
         }
         counts.databases.push((0, tallies));
         Some(Self { parts, counts })

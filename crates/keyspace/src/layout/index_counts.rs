@@ -11,13 +11,13 @@ use crate::layout::space::SLOT;
 
 /// The number of keys in a set, and how many of those keys have an expiry.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Tally {
+pub(crate) struct KeyCount {
     pub(crate) keys: u64,
     /// The number of keys that have an expiry.
     pub(crate) expiring: u64,
 }
 
-impl Tally {
+impl KeyCount {
     /// Counts a record of the slot index or the expiry index. `change` is 1 for an added record and
     /// -1 for a removed record.
     #[inline]
@@ -47,7 +47,7 @@ impl Tally {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct IndexCounts {
     /// Each counted database, with one tally for each part.
-    pub(crate) databases: Vec<(u8, Vec<Tally>)>,
+    pub(crate) databases: Vec<(u8, Vec<KeyCount>)>,
     /// The first index record that is not counted yet, or `None` if the counts are complete.
     pub(crate) next: Option<Bytes>,
 }
@@ -61,7 +61,7 @@ impl IndexCounts {
         has_keys: impl Fn(u8) -> bool,
     ) -> Option<Self> {
         let divided = (0..DATABASES).filter(|db| is_divided(*db));
-        let databases = Vec::from_iter(divided.map(|db| (db, vec![Tally::default(); parts])));
+        let databases = Vec::from_iter(divided.map(|db| (db, vec![KeyCount::default(); parts])));
         if databases.is_empty() {
             return None;
         }
@@ -70,17 +70,17 @@ impl IndexCounts {
     }
 
     /// Returns the tally of each part in `db`, or `None` if that database is not counted.
-    pub(crate) fn tallies(&self, db: u8) -> Option<&[Tally]> {
+    pub(crate) fn tallies(&self, db: u8) -> Option<&[KeyCount]> {
         let (_, tallies) = self.databases.iter().find(|(counted, _)| *counted == db)?;
         Some(tallies)
     }
 
-    fn tallies_mut(&mut self, db: u8) -> Option<&mut [Tally]> {
+    fn tallies_mut(&mut self, db: u8) -> Option<&mut [KeyCount]> {
         let (_, tallies) = self.databases.iter_mut().find(|(counted, _)| *counted == db)?;
         Some(tallies)
     }
 
-    /// Counts the record `index` like [`Tally::count`], unless housekeeping has yet to reach the
+    /// Counts the record `index` like [`KeyCount::count`], unless housekeeping has yet to reach the
     /// record.
     pub(crate) fn count(&mut self, db: u8, part: usize, index: &[u8], change: i64) {
         if self.next.as_ref().is_none_or(|next| *index < **next)
@@ -93,7 +93,7 @@ impl IndexCounts {
     /// Resets the counts of a database that has been flushed.
     pub(crate) fn clear(&mut self, db: u8) {
         let Some(tallies) = self.tallies_mut(db) else { return };
-        tallies.fill(Tally::default());
+        tallies.fill(KeyCount::default());
         if self.databases.len() == 1 {
             self.next = None;
         }
@@ -112,7 +112,7 @@ impl IndexCounts {
         let mut counts = Self::read_next(decoder)?;
         for _ in 0..decoder.u8()? {
             let db = decoder.u8().filter(|db| *db < DATABASES)?;
-            let tallies = (0..parts).map(|_| Tally::read(decoder)).collect::<Option<_>>()?;
+            let tallies = (0..parts).map(|_| KeyCount::read(decoder)).collect::<Option<_>>()?;
             counts.databases.push((db, tallies));
         }
         Some(counts)

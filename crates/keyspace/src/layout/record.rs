@@ -17,10 +17,10 @@ use std::ops::Range;
 
 use bytes::Bytes;
 use quorate_api::{Kind, Reply};
-use quorate_engine::{EngineError, Found};
+use quorate_engine::{EngineError, FoundValue};
 
 use crate::layout::codec::Decoder;
-use crate::layout::copies::{COPY_BYTES_MAX, Copies};
+use crate::layout::copies::{COPY_BYTES_MAX, CopyArena};
 use crate::layout::space::damaged;
 
 /// Flag: an expiry follows the revision.
@@ -161,7 +161,7 @@ impl Head {
 
 /// Splits a stored record into its header, its `RecordSummary` and the offset of its payload.
 #[inline]
-fn split(record: &Found<'_>) -> Option<(Head, RecordSummary, usize)> {
+fn split(record: &FoundValue<'_>) -> Option<(Head, RecordSummary, usize)> {
     let bytes = record.front();
     let mut decoder = Decoder::new(bytes);
     let head = Head::decode(&mut decoder)?;
@@ -202,7 +202,7 @@ impl RecordSummary {
 
     /// Reads the summary from a stored record.
     #[inline]
-    pub(crate) fn decode(bytes: &Found<'_>) -> Result<Self, EngineError> {
+    pub(crate) fn decode(bytes: &FoundValue<'_>) -> Result<Self, EngineError> {
         split(bytes).map(|(_, brief, _)| brief).ok_or_else(|| damaged("record"))
     }
 
@@ -233,7 +233,7 @@ pub(crate) struct Record<'a> {
     head: Head,
     brief: RecordSummary,
     payload_at: usize,
-    bytes: Found<'a>,
+    bytes: FoundValue<'a>,
 }
 
 impl Record<'static> {
@@ -247,7 +247,7 @@ impl Record<'static> {
             head,
             brief: RecordSummary::of_parts(&head, bytes.get(payload_at..).unwrap_or_default()),
             payload_at,
-            bytes: Found::Given(bytes.into()),
+            bytes: FoundValue::Given(bytes.into()),
         }
     }
 
@@ -259,7 +259,7 @@ impl Record<'static> {
 
 impl<'a> Record<'a> {
     /// Decodes a stored record.
-    pub(crate) fn decode(bytes: Found<'a>) -> Result<Self, EngineError> {
+    pub(crate) fn decode(bytes: FoundValue<'a>) -> Result<Self, EngineError> {
         let (head, brief, payload_at) = split(&bytes).ok_or_else(|| damaged("record"))?;
         Ok(Self { head, brief, payload_at, bytes })
     }
@@ -317,9 +317,11 @@ impl<'a> Record<'a> {
 
     /// Returns the payload as a reply. A small payload in the engine's memory is copied, which is
     /// cheaper than updating a reference count that is not in the CPU cache.
-    pub(crate) fn reply(&self, copies: &Copies) -> Reply {
+    pub(crate) fn reply(&self, copies: &CopyArena) -> Reply {
         match &self.bytes {
-            Found::Small(_) | Found::Lent(_) if self.payload().len() <= COPY_BYTES_MAX => {
+            FoundValue::Small(_) | FoundValue::Lent(_)
+                if self.payload().len() <= COPY_BYTES_MAX =>
+            {
                 Reply::Bulk(copies.copy(self.payload()))
             }
             _ => Reply::Bulk(self.value()),
@@ -329,10 +331,10 @@ impl<'a> Record<'a> {
     /// Returns the payload as owned bytes. A small payload is copied.
     pub(crate) fn value(&self) -> Bytes {
         match &self.bytes {
-            Found::Small(_) => Bytes::copy_from_slice(self.payload()),
-            Found::Lent(bytes) => bytes.slice(self.payload_at..),
-            Found::Given(bytes) => bytes.slice(self.payload_at..),
-            Found::Patched(_) => self.bytes.to_bytes().slice(self.payload_at..),
+            FoundValue::Small(_) => Bytes::copy_from_slice(self.payload()),
+            FoundValue::Lent(bytes) => bytes.slice(self.payload_at..),
+            FoundValue::Given(bytes) => bytes.slice(self.payload_at..),
+            FoundValue::Patched(_) => self.bytes.to_bytes().slice(self.payload_at..),
         }
     }
 
@@ -377,7 +379,7 @@ mod tests {
         let spacious = Head { keeps_expiry_space: true, ..head(None, Encoding::Auto) };
         let bytes = Record::new(spacious, b"hi").into_bytes();
         assert_eq!(bytes.as_ref(), b"\x01\x20\0\0\0\0\0\0\x01\x02\0\0\0\0\0\0\0\0hi");
-        let record = Record::decode(Found::Lent(&bytes)).unwrap();
+        let record = Record::decode(FoundValue::Lent(&bytes)).unwrap();
         assert_eq!((*record.head(), record.payload()), (spacious, &b"hi"[..]));
         let text = Record::new(head(None, Encoding::Text), b"").into_bytes();
         assert_eq!(text.as_ref(), b"\x01\x02\0\0\0\0\0\0\x01\x02");
@@ -387,7 +389,7 @@ mod tests {
     fn a_record_survives_encoding_and_its_value_shares_the_bytes() {
         for expire_ms in [None, Some(u64::MAX)] {
             let bytes = Record::new(head(expire_ms, Encoding::Auto), b"value").into_bytes();
-            let record = Record::decode(Found::Lent(&bytes)).unwrap();
+            let record = Record::decode(FoundValue::Lent(&bytes)).unwrap();
             assert_eq!(*record.head(), head(expire_ms, Encoding::Auto));
             assert_eq!(record.payload(), b"value");
             let offset = bytes.len() - 5;
@@ -408,7 +410,7 @@ mod tests {
             b"\x05\x10\0\0\0\0\0\0\x01\x02\0\0\0\0\0\0\0\x07",
         ];
         for bytes in malformed {
-            let decoded = Record::decode(Found::Given(Bytes::copy_from_slice(bytes)));
+            let decoded = Record::decode(FoundValue::Given(Bytes::copy_from_slice(bytes)));
             assert!(matches!(decoded, Err(EngineError::Damage(_))), "{bytes:?}");
         }
     }

@@ -91,7 +91,7 @@ pub(crate) fn housekeeping_key() -> KeyBuf {
     kind(HOUSEKEEPING)
 }
 
-/// Key of [`crate::store::once::OnceTable`].
+/// Key of [`crate::store::once::DedupTable`].
 pub(crate) fn once_table_key() -> KeyBuf {
     kind(ONCE_TABLE)
 }
@@ -311,14 +311,14 @@ pub(crate) fn index_state_key(name: &[u8]) -> KeyBuf {
     key
 }
 
-/// Key of [`Copied`].
+/// Key of [`CopyProgress`].
 pub(crate) fn copied_key() -> KeyBuf {
     kind(COPIED)
 }
 
 /// How far a shard has copied users, functions and settings from the root group.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Copied {
+pub(crate) struct CopyProgress {
     /// The number of diffs that the shard has applied.
     pub(crate) copies: u64,
     /// The root group's revision from which the last diff was made.
@@ -327,7 +327,7 @@ pub(crate) struct Copied {
     pub(crate) whole: u64,
 }
 
-impl Copied {
+impl CopyProgress {
     pub(crate) fn load(reader: &dyn Reader) -> Result<Self, EngineError> {
         let stored = reader.get(copied_key().as_slice())?;
         let words = stored.map_or(Ok([0; 3]), |stored| numbers(&stored));

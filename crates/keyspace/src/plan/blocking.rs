@@ -11,9 +11,9 @@ use quorate_engine::EngineError;
 use crate::context::awaited::{AwaitedKind, BlockedOn};
 use crate::context::budget::Budget;
 use crate::context::number;
-use crate::context::patience::Patience;
+use crate::context::patience::BlockTimeout;
 use crate::context::reading::ReadContext;
-use crate::keyspace::frozen::StateRead;
+use crate::keyspace::frozen::ReadSource;
 use crate::keyspace::{Keyspace, Read};
 use crate::types::{sorted_set, stream};
 
@@ -36,7 +36,7 @@ pub fn blocked_on(spec: &Spec, args: Args<'_>) -> Option<BlockedOn> {
         }
         _ => None,
     };
-    let patience = Patience::of_seconds(args.at(spec.timeout_position(args)?)).ok()?;
+    let patience = BlockTimeout::of_seconds(args.at(spec.timeout_position(args)?)).ok()?;
     Some(BlockedOn { patience, kind, most: most.unwrap_or(1) })
 }
 
@@ -207,7 +207,7 @@ impl Keyspace {
     }
 }
 
-fn supply(state: &StateRead<'_>, (db, key): (u8, &[u8]), kind: &AwaitedKind, most: u64) -> u64 {
+fn supply(state: &ReadSource<'_>, (db, key): (u8, &[u8]), kind: &AwaitedKind, most: u64) -> u64 {
     let counts = match kind {
         AwaitedKind::Elements => command::spec(Id::Llen),
         AwaitedKind::Members => command::spec(Id::Zcard),
@@ -234,11 +234,11 @@ mod tests {
 
     #[test]
     fn a_timeout_may_have_a_fraction_and_zero_waits_forever() {
-        let of = |text: &str| Patience::of_seconds(text.as_bytes()).ok();
-        assert_eq!(of("0"), Some(Patience::Forever));
-        assert_eq!(of("0.0"), Some(Patience::Forever));
-        assert_eq!(of("0.25"), Some(Patience::For(Duration::from_millis(250))));
-        assert_eq!(of("1e3"), Some(Patience::For(Duration::from_secs(1000))));
+        let of = |text: &str| BlockTimeout::of_seconds(text.as_bytes()).ok();
+        assert_eq!(of("0"), Some(BlockTimeout::Forever));
+        assert_eq!(of("0.0"), Some(BlockTimeout::Forever));
+        assert_eq!(of("0.25"), Some(BlockTimeout::For(Duration::from_millis(250))));
+        assert_eq!(of("1e3"), Some(BlockTimeout::For(Duration::from_secs(1000))));
         for wrong in ["", "x", "1 ", "nan", "-1", "-0.1", "inf", "1e30", "9999999999999999"] {
             assert_eq!(of(wrong), None, "{wrong}");
         }
@@ -250,15 +250,15 @@ mod tests {
             let call = quorate_api::OwnedCall::new(line.split(' ')).unwrap();
             blocked_on(call.spec, call.args.as_args())
         };
-        let second = Patience::For(Duration::from_secs(1));
+        let second = BlockTimeout::For(Duration::from_secs(1));
         let entries = |group: &str| AwaitedKind::Entries(group.as_bytes().into());
         for (line, patience, kind, most) in [
-            ("BLPOP a b 0", Patience::Forever, AwaitedKind::Elements, 1),
+            ("BLPOP a b 0", BlockTimeout::Forever, AwaitedKind::Elements, 1),
             ("BLMOVE a b LEFT LEFT 1", second, AwaitedKind::Elements, 1),
             ("BLMPOP 1 1 a LEFT", second, AwaitedKind::Elements, 1),
-            ("BLMPOP 0 1 a LEFT COUNT 7", Patience::Forever, AwaitedKind::Elements, 7),
-            ("BZMPOP 0 1 a MIN COUNT 7", Patience::Forever, AwaitedKind::Members, 7),
-            ("XREAD BLOCK 0 STREAMS a $", Patience::Forever, entries(""), u64::MAX),
+            ("BLMPOP 0 1 a LEFT COUNT 7", BlockTimeout::Forever, AwaitedKind::Elements, 7),
+            ("BZMPOP 0 1 a MIN COUNT 7", BlockTimeout::Forever, AwaitedKind::Members, 7),
+            ("XREAD BLOCK 0 STREAMS a $", BlockTimeout::Forever, entries(""), u64::MAX),
             ("XREADGROUP GROUP g c COUNT 5 BLOCK 1000 STREAMS a >", second, entries("g"), 5),
         ] {
             assert_eq!(of(line), Some(BlockedOn { patience, kind, most }), "{line}");

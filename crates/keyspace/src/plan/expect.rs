@@ -12,12 +12,12 @@ use quorate_api::{Args, CommandId as Id, Spec};
 use crate::keyspace::Keyspace;
 use crate::layout::{slot, space};
 use crate::store::chance::SplitMix;
-use crate::store::hint::{EXPECTED_MAX, Hint};
-use crate::types::dictionary::Spread;
+use crate::store::hint::{EXPECTED_MAX, PrefetchHint};
+use crate::types::dictionary::LargeMeta;
 use crate::types::{random, sorted_set};
 
 /// A command with its database.
-pub type Upcoming<'a> = (u8, &'static Spec, Args<'a>);
+pub type UpcomingCommand<'a> = (u8, &'static Spec, Args<'a>);
 
 /// Collections with fewer elements get no hints: if they are used often, their records stay in the
 /// processor's cache anyway.
@@ -26,7 +26,7 @@ const ELEMENTS_MIN: u64 = 8192;
 impl Keyspace {
     /// Hints to the engine that `commands` come next. This is worthwhile for up to [`EXPECTED_MAX`]
     /// keys, and never changes a reply.
-    pub fn expect<'a>(&self, commands: impl Iterator<Item = Upcoming<'a>>) {
+    pub fn expect<'a>(&self, commands: impl Iterator<Item = UpcomingCommand<'a>>) {
         let mut commands = commands.take(EXPECTED_MAX).filter(|(db, ..)| *db < DATABASES);
         let Some(first) = commands.next() else { return };
         let (mut all, mut count) = ([first; EXPECTED_MAX], 1);
@@ -37,8 +37,9 @@ impl Keyspace {
         self.expect_all(all.get(..count).unwrap_or_default());
     }
 
-    fn expect_all(&self, commands: &[Upcoming<'_>]) {
-        let (databases, mut hint) = (self.store.system.databases.get(), Hint::new(self.engine()));
+    fn expect_all(&self, commands: &[UpcomingCommand<'_>]) {
+        let (databases, mut hint) =
+            (self.store.system.databases.get(), PrefetchHint::new(self.engine()));
         let (mut last, mut first_with_element, mut first_popped) = (None, None, None);
         for &(db, spec, args) in commands {
             if matches!(spec.family, Family::Hash | Family::List | Family::Set | Family::SortedSet)
@@ -79,7 +80,7 @@ impl Keyspace {
         }
     }
 
-    fn expect_pops(&self, commands: &[Upcoming<'_>]) {
+    fn expect_pops(&self, commands: &[UpcomingCommand<'_>]) {
         let (mut last, mut set) = (None, None);
         let pops =
             commands.iter().zip(self.next_seeds()).filter_map(|(&(db, spec, args), seed)| {
@@ -88,13 +89,13 @@ impl Keyspace {
                     set = self.large(db, args.at(1));
                 }
                 let before = set?;
-                set = Some(Spread { count: before.count.saturating_sub(1), ..before });
+                set = Some(LargeMeta { count: before.count.saturating_sub(1), ..before });
                 Some((before, SplitMix::new(seed)))
             });
         random::expect(self.engine(), pops);
     }
 
-    fn expect_elements(&self, commands: &[Upcoming<'_>], hint: &mut Hint<'_>) {
+    fn expect_elements(&self, commands: &[UpcomingCommand<'_>], hint: &mut PrefetchHint<'_>) {
         let (mut last, mut collection) = (None, None);
         let mut moving = [None; EXPECTED_MAX];
         for (&(db, spec, args), moves) in commands.iter().zip(&mut moving) {
@@ -128,10 +129,10 @@ impl Keyspace {
     }
 
     /// Returns the collection at `key` if it is large enough for prefetch hints to pay off.
-    fn large(&self, db: u8, key: &[u8]) -> Option<Spread> {
+    fn large(&self, db: u8, key: &[u8]) -> Option<LargeMeta> {
         let record = self.record_in_memory(db, key)?;
         (record.elements_in_records() >= ELEMENTS_MIN)
-            .then(|| Spread::decode(record.payload()).ok())?
+            .then(|| LargeMeta::decode(record.payload()).ok())?
     }
 }
 

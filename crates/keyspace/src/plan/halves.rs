@@ -11,7 +11,7 @@ use quorate_engine::EngineError;
 
 use crate::context::reading::ReadContext;
 use crate::generic::memory;
-use crate::keyspace::frozen::Frozen;
+use crate::keyspace::frozen::FrozenView;
 use crate::layout::record::Record;
 use crate::layout::slot::HASH_BITS;
 
@@ -23,7 +23,7 @@ const COUNTED_MAX: u64 = 64;
 /// read.
 const MEASURED_MAX: usize = 8;
 
-impl Frozen {
+impl FrozenView {
     /// Returns the highest slots of `slots` that together hold about half of the bytes, and the
     /// total bytes of all `slots`. The selection is never empty and never contains all slots.
     /// Returns `None` if there are fewer than two slots. The estimate may miss a few very large

@@ -8,7 +8,7 @@
 use quorate_api::command::{Cost, Family, Flags};
 use quorate_api::limits::{OUTPUT_BYTES_MAX, VALUE_BYTES_MAX};
 use quorate_api::{Args, CommandId as Id, Spec};
-use quorate_rdb::Fill;
+use quorate_rdb::PieceSize;
 
 use crate::context::number;
 use crate::keyspace::Keyspace;
@@ -95,7 +95,7 @@ impl Keyspace {
                 .map_or(0, |(spec, args)| self.memory_bound(db, spec, args, sizes)),
             _ if spec.id == Id::KvLoad => {
                 // A field that expires has three records, each with its name.
-                let elements = (args.len() * Fill::ELEMENTS_MAX) as u64;
+                let elements = (args.len() * PieceSize::ELEMENTS_MAX) as u64;
                 3 * (elements * ELEMENT_BYTES + args.payload_bytes() as u64)
             }
             _ if spec.is_read() && is_known && self.is_quick(db, spec, args) => 0,

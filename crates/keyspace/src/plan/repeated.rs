@@ -7,7 +7,7 @@
 use bytes::Bytes;
 use quorate_api::{Args, Call, CommandId, Consistency, OwnedArgs, OwnedCall, Reply, command};
 
-use crate::context::patience::Patience;
+use crate::context::patience::BlockTimeout;
 use crate::plan::blocking::blocked_on;
 use crate::store::changes::DbKey;
 use crate::versioned::{AwaitedChanges, VERSIONED_KEYS};
@@ -24,7 +24,7 @@ pub struct RepeatedRead {
     /// The read without BLOCK, so that it replies immediately.
     pub call: OwnedCall,
     /// How long the read is repeated before it times out.
-    pub patience: Patience,
+    pub patience: BlockTimeout,
     /// Set if the command reads versioned keys instead of streams.
     changes: Option<AwaitedChanges>,
 }

@@ -17,14 +17,16 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use quorate_api::{Args, CommandId as Id, OwnedArgs, Reply, Spec, command};
 use quorate_engine::engine::Visitor;
-use quorate_engine::{Deferral, Diversion, EngineError, Fetch, Found, Prefetch, Reader, View};
+use quorate_engine::{
+    DeferReason, EngineError, FetchJob, FoundValue, Prefetch, RangeRedirect, Reader, View,
+};
 
 use crate::generic::transfer::{COPY_DESTINATION, CopyOptions};
 use crate::keyspace::Keyspace;
 use crate::layout::record::Record;
-use crate::layout::revision::{Moment, revision};
+use crate::layout::revision::{EntryStamp, revision};
 use crate::layout::space;
-use crate::plan::staging::pieces::Cutter;
+use crate::plan::staging::pieces::PieceSplitter;
 use crate::system::staging;
 use crate::types::gathered::too_large;
 use crate::types::sorted_set;
@@ -36,7 +38,7 @@ const ELEMENT_BYTES: u64 = 160;
 
 /// The result of [`Keyspace::planner`].
 #[derive(Debug)]
-pub enum Planned {
+pub enum PlanResult {
     /// The command can be staged.
     Plan(Box<Plan>),
     /// The command must be executed without staging, or planning was cancelled.
@@ -88,7 +90,7 @@ impl Keyspace {
 
     /// The disk reads that [`Keyspace::staged_elements`] needs. Sources that are already known to
     /// be absent or small need none.
-    pub fn fetch_sources(&mut self, db: u8, spec: &Spec, args: Args<'_>) -> Option<Fetch> {
+    pub fn fetch_sources(&mut self, db: u8, spec: &Spec, args: Args<'_>) -> Option<FetchJob> {
         use Id::{Copy, Sdiffstore, Sinterstore, Sunionstore};
         use Id::{Zdiffstore, Zinterstore, Zrangestore, Zunionstore};
         let is_of_sets = matches!(spec.id, Sunionstore | Sinterstore | Sdiffstore);
@@ -138,14 +140,15 @@ impl Keyspace {
         (db, spec, args): (u8, &'static Spec, OwnedArgs),
         bytes_max: u64,
         cancelled: Arc<AtomicBool>,
-    ) -> impl FnOnce() -> Result<Planned, EngineError> + Send + use<> {
+    ) -> impl FnOnce() -> Result<PlanResult, EngineError> + Send + use<> {
         let bytes_max = usize::try_from(bytes_max).unwrap_or(usize::MAX);
         // Computing the result gets a third of the memory, because a sorted set member needs about
         // twice as much in the pieces.
         let gathered_bytes_max = if spec.id == Id::Copy { 0 } else { bytes_max / 3 };
-        let cutter = Arc::new(Mutex::new(Cutter::new(object, bytes_max - gathered_bytes_max)));
-        let pieces = into_pieces(tried_object(self), Arc::clone(&cutter));
-        let view = Cancellable { view: self.view(), cancelled };
+        let splitter =
+            Arc::new(Mutex::new(PieceSplitter::new(object, bytes_max - gathered_bytes_max)));
+        let pieces = into_pieces(tried_object(self), Arc::clone(&splitter));
+        let view = CancellableView { view: self.view(), cancelled };
         let dry_run = self.dry_run_on(Box::new(view), Some(pieces));
         move || {
             let (planned, _) = dry_run.run(|keyspace| {
@@ -153,13 +156,13 @@ impl Keyspace {
                 // Record no key usage here, because STAGE.PUBLISH will count as the use of the
                 // keys.
                 keyspace.store.system.eviction.usage = None;
-                plan(keyspace, &cutter, object, (db, spec, args.as_args()))
+                plan(keyspace, &splitter, object, (db, spec, args.as_args()))
             });
             match planned {
-                Err(EngineError::Deferred(Deferral::OverMemory)) => {
-                    Ok(Planned::Refused(too_large()))
+                Err(EngineError::Deferred(DeferReason::OverMemory)) => {
+                    Ok(PlanResult::Refused(too_large()))
                 }
-                Err(EngineError::Deferred(_)) => Ok(Planned::AsItIs),
+                Err(EngineError::Deferred(_)) => Ok(PlanResult::AsItIs),
                 planned => planned,
             }
         }
@@ -171,49 +174,49 @@ fn tried_object(keyspace: &Keyspace) -> u64 {
     revision(keyspace.applied() + 1, 0)
 }
 
-/// Diverts the elements of `object` to `cutter`, with the object's prefix cut off their keys.
-fn into_pieces(object: u64, cutter: Arc<Mutex<Cutter>>) -> Diversion {
+/// Diverts the elements of `object` to `splitter`, with the object's prefix cut off their keys.
+fn into_pieces(object: u64, splitter: Arc<Mutex<PieceSplitter>>) -> RangeRedirect {
     let all = space::sub(object, b"");
     let head = all.as_slice().len();
     let take = move |key: &[u8], value: &[u8]| {
-        let mut cutter = cutter.lock().unwrap_or_else(PoisonError::into_inner);
-        cutter.add(key.get(head..).unwrap_or_default(), value);
-        cutter.overflow().map_or(Ok(()), |cause| Err(cause.into()))
+        let mut splitter = splitter.lock().unwrap_or_else(PoisonError::into_inner);
+        splitter.add(key.get(head..).unwrap_or_default(), value);
+        splitter.overflow().map_or(Ok(()), |cause| Err(cause.into()))
     };
-    Diversion { range: all.as_slice().to_vec()..all.end(), take: Box::new(take) }
+    RangeRedirect { range: all.as_slice().to_vec()..all.end(), take: Box::new(take) }
 }
 
 fn plan(
     keyspace: &mut Keyspace,
-    cutter: &Mutex<Cutter>,
+    splitter: &Mutex<PieceSplitter>,
     object: u64,
     (db, spec, args): (u8, &'static Spec, Args<'_>),
-) -> Result<Planned, EngineError> {
+) -> Result<PlanResult, EngineError> {
     let (to_db, replaces) = match (spec.id == Id::Copy).then(|| CopyOptions::parse(args)) {
         None => (db, true),
         Some(Ok(options)) => (options.db.unwrap_or(db), options.replace),
-        Some(Err(_)) => return Ok(Planned::StoresNothing),
+        Some(Err(_)) => return Ok(PlanResult::StoresNothing),
     };
     let timestamp_ms = keyspace.timestamp_ms();
     // Read the versions before the command runs, because the destination may be one of the sources.
     let versions = staging::versions(&keyspace.store, db, timestamp_ms, sources(spec, args))?;
-    let Some(versions) = versions else { return Ok(Planned::AsItIs) };
-    keyspace.begin(Moment { index: keyspace.applied() + 1, timestamp_ms, seed: 0 });
+    let Some(versions) = versions else { return Ok(PlanResult::AsItIs) };
+    keyspace.begin(EntryStamp { index: keyspace.applied() + 1, timestamp_ms, seed: 0 });
     let reply = keyspace.apply(db, spec, args)?;
     if reply == too_large() {
-        return Ok(Planned::Refused(reply));
+        return Ok(PlanResult::Refused(reply));
     }
     if reply.is_error() || (spec.id == Id::Copy && reply == Reply::Int(0)) {
-        return Ok(Planned::StoresNothing);
+        return Ok(PlanResult::StoresNothing);
     }
     let destination = args.at(destination_at(spec));
     let record = keyspace.store.record(&keyspace.store.place(to_db, destination))?;
     let tried = record.as_ref().and_then(|record| record.brief().object());
     if tried.is_some_and(|object| object != tried_object(keyspace)) {
-        return Ok(Planned::AsItIs);
+        return Ok(PlanResult::AsItIs);
     }
     let object = object.to_string();
-    let pieces = cutter.lock().unwrap_or_else(PoisonError::into_inner).take();
+    let pieces = splitter.lock().unwrap_or_else(PoisonError::into_inner).take();
     let record = record.map(Record::into_bytes).unwrap_or_default();
     let keys = sources(spec, args).count();
     let [count, to_db, keys] = [pieces.len(), to_db.into(), keys].map(|it| it.to_string());
@@ -230,20 +233,20 @@ fn plan(
         keys.as_bytes(),
     ];
     let publish = OwnedArgs::new(words.into_iter().chain(sources(spec, args)));
-    Ok(Planned::Plan(Box::new(Plan { pieces, publish, reply })))
+    Ok(PlanResult::Plan(Box::new(Plan { pieces, publish, reply })))
 }
 
-/// A view that returns [`Deferral::Cancelled`] once the result is not needed any more. It keeps no
-/// ranges for the engine's cache, because they are read only once.
-struct Cancellable {
+/// A view that returns [`DeferReason::Cancelled`] once the result is not needed any more. It keeps
+/// no ranges for the engine's cache, because they are read only once.
+struct CancellableView {
     view: Box<dyn View>,
     cancelled: Arc<AtomicBool>,
 }
 
-impl Cancellable {
+impl CancellableView {
     fn check(&self) -> Result<(), EngineError> {
         if self.cancelled.load(Ordering::Relaxed) {
-            Err(Deferral::Cancelled.into())
+            Err(DeferReason::Cancelled.into())
         } else {
             Ok(())
         }
@@ -261,8 +264,8 @@ impl Cancellable {
     }
 }
 
-impl Reader for Cancellable {
-    fn get(&self, key: &[u8]) -> Result<Option<Found<'_>>, EngineError> {
+impl Reader for CancellableView {
+    fn get(&self, key: &[u8]) -> Result<Option<FoundValue<'_>>, EngineError> {
         self.check()?;
         self.view.get(key)
     }
@@ -276,7 +279,7 @@ impl Reader for Cancellable {
     }
 }
 
-impl View for Cancellable {
+impl View for CancellableView {
     fn applied(&self) -> u64 {
         self.view.applied()
     }

@@ -14,10 +14,10 @@ use quorate_engine::EngineError;
 
 use crate::context::reading::ReadContext;
 use crate::generic::memory;
-use crate::keyspace::frozen::Frozen;
+use crate::keyspace::frozen::FrozenView;
 use crate::layout::record::Record;
 use crate::layout::space;
-use crate::plan::victims::candidates::{Candidates, Drawn, Share, next_to_expire};
+use crate::plan::victims::candidates::{Candidates, Fraction, SampledKeys, next_to_expire};
 use crate::store::chance::SplitMix;
 use crate::store::eviction::Eviction;
 use crate::store::usage::KeyHash;
@@ -40,7 +40,7 @@ pub struct Victims {
     pub keys: BTreeSet<(u8, Vec<u8>)>,
 }
 
-impl Frozen {
+impl FrozenView {
     /// Chooses keys that free about `bytes`, but no more keys than one entry evicts. `all_bytes` is
     /// the size of all data.
     ///
@@ -94,13 +94,13 @@ impl<'r> Sample<'_, 'r> {
 
     /// Draws keys at random, or by deadline for `volatile-ttl`, so that about `count` of them are
     /// evictable.
-    fn draw(&mut self, count: u64) -> Result<Drawn, EngineError> {
+    fn draw(&mut self, count: u64) -> Result<SampledKeys, EngineError> {
         let policy = self.eviction.settings.policy;
         let databases = self.on.databases;
         let evictable = databases.rows().map(|(db, _)| self.eviction.candidates(databases, db));
         let of = evictable.sum::<u64>().max(1);
-        let share = Share { count: count.min(of), of };
-        let mut drawn = Drawn::new();
+        let share = Fraction { count: count.min(of), of };
+        let mut drawn = SampledKeys::new();
         if policy == EvictionPolicy::VolatileTtl {
             drawn = next_to_expire(self.on, share.count)?;
             // If too many keys outside the caches expire first, add a random sample, as in Redis.

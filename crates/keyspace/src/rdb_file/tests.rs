@@ -2,14 +2,14 @@
 //! types, and omits expired data.
 
 use quorate_api::Reply;
-use quorate_api::backup::Export;
-use quorate_rdb::{Item, Reader, Rebuild, Target, Version};
+use quorate_api::backup::ExportOptions;
+use quorate_rdb::{CommandBuilder, Item, Reader, Target, Version};
 
 use super::{RdbError, RdbFile};
 use crate::testing::TestKeyspace;
 
 fn file(play: &TestKeyspace, target: Target) -> RdbFile {
-    play.keyspace.rdb_file(Export { target, is_functions_only: false })
+    play.keyspace.rdb_file(ExportOptions { target, is_functions_only: false })
 }
 
 fn bytes(mut file: RdbFile) -> Vec<u8> {
@@ -29,7 +29,7 @@ fn imported(file: &[u8]) -> (TestKeyspace, Vec<(u64, Vec<u8>)>) {
             others.push((key.db, key.name));
             continue;
         }
-        let mut rebuild = Rebuild::new(&key.name, key.deadline_ms);
+        let mut rebuild = CommandBuilder::new(&key.name, key.deadline_ms);
         while let Some(piece) = reader.next_piece().unwrap() {
             let command = rebuild.command(&piece).unwrap().unwrap();
             let words: Vec<_> = command.as_args().iter_from(0).map(Vec::from).collect();

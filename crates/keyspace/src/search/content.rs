@@ -8,7 +8,7 @@ use quorate_search::{Content, Row, Search};
 
 use super::document::hash_field;
 use crate::context::reading::ReadContext;
-use crate::context::stop::{Outcome, Stop};
+use crate::context::stop::{EarlyExit, Outcome};
 use crate::layout::record::Record;
 use crate::layout::search_index::Schema;
 use crate::types::dictionary::{self, Dictionary};
@@ -35,7 +35,7 @@ impl<'a> Projection<'a> {
         on: &'a ReadContext<'a>,
         schema: &'a Schema,
         search: &'a Search<'_>,
-    ) -> Result<Self, Stop> {
+    ) -> Result<Self, EarlyExit> {
         let is_json = schema.kind() == Kind::Json;
         // As in Redis, the distance and the sort field precede the other fields.
         let sort_name = search.sort_field().map(|field| field.name.as_slice());
@@ -69,7 +69,7 @@ impl<'a> Projection<'a> {
     }
 
     /// Returns the map of the row's fields, or `None` if the search returns only keys.
-    pub(super) fn fields(&self, row: &Row) -> Result<Option<Reply>, Stop> {
+    pub(super) fn fields(&self, row: &Row) -> Result<Option<Reply>, EarlyExit> {
         if *self.content == Content::None {
             return Ok(None);
         }
@@ -97,7 +97,7 @@ impl<'a> Projection<'a> {
         source: &Source<'_>,
         row: &Row,
         record: &Record<'_>,
-    ) -> Result<Option<Reply>, Stop> {
+    ) -> Result<Option<Reply>, EarlyExit> {
         match source {
             Source::Distance => {
                 Ok(row.distance.map(|distance| Reply::Bulk(quorate_api::double(distance).into())))

@@ -3,9 +3,9 @@
 use std::cell::{Cell, OnceCell};
 
 use quorate_api::Kind;
-use quorate_engine::{EngineError, Found, Reader};
+use quorate_engine::{EngineError, FoundValue, Reader};
 use quorate_json::{self as json, Content, Path};
-use quorate_search::{Document, Error, ErrorKind, Field, Interrupt, Value, Values, Work};
+use quorate_search::{Document, Error, ErrorKind, Field, Interrupt, Value, Values, WorkBudget};
 
 use crate::layout::record::Record;
 use crate::layout::search_index::Schema;
@@ -18,7 +18,7 @@ const UNIT_BYTES: usize = 32;
 const RECORD_UNITS: u64 = 64;
 
 /// A stored document whose lookups have a work limit.
-pub(super) struct Stored<'a> {
+pub(super) struct StoredDocument<'a> {
     schema: &'a Schema,
     source: Source<'a>,
     records_max: u64,
@@ -36,10 +36,10 @@ struct Hash<'a> {
     fields: Dictionary<'a>,
     expired: Option<ExpiredFields<'a>>,
     /// The values that have been read, by the field's position in the schema.
-    values: Vec<OnceCell<Option<Found<'a>>>>,
+    values: Vec<OnceCell<Option<FoundValue<'a>>>>,
 }
 
-impl<'a> Stored<'a> {
+impl<'a> StoredDocument<'a> {
     /// Opens a `record` of the schema's type. Without `expired`, expired hash fields are visible.
     pub(super) fn open(
         reader: &'a dyn Reader,
@@ -63,9 +63,9 @@ impl<'a> Stored<'a> {
     pub(super) fn run<T>(
         self,
         interrupt: Option<Interrupt>,
-        evaluate: impl FnOnce(&dyn Document, &mut Work) -> Result<T, Error>,
+        evaluate: impl FnOnce(&dyn Document, &mut WorkBudget) -> Result<T, Error>,
     ) -> Result<(Result<T, Error>, u64), EngineError> {
-        let mut work = Work::new(self.records_max).with_interrupt(interrupt);
+        let mut work = WorkBudget::new(self.records_max).with_interrupt(interrupt);
         let result = evaluate(&self, &mut work);
         match self.failure.take() {
             Some(error) => Err(error),
@@ -88,7 +88,7 @@ impl<'a> Stored<'a> {
                     self.failure.set(Some(error));
                     Error::budget()
                 })?;
-                let bytes = found.as_ref().map_or(0, Found::len);
+                let bytes = found.as_ref().map_or(0, FoundValue::len);
                 self.units.update(|units| units + RECORD_UNITS / 2 + (bytes / UNIT_BYTES) as u64);
                 self.units_left()?;
                 cell.get_or_init(|| found)
@@ -113,7 +113,7 @@ impl<'a> Stored<'a> {
     }
 }
 
-impl Document for Stored<'_> {
+impl Document for StoredDocument<'_> {
     fn values(&self, field: &Field) -> Result<Values<'_>, Error> {
         match &self.source {
             Source::Hash(hash) => self.hash_values(hash, field),
@@ -130,7 +130,7 @@ pub(super) fn hash_field<'a>(
     fields: &Dictionary<'a>,
     expired: Option<&ExpiredFields<'_>>,
     name: &[u8],
-) -> Result<Option<Found<'a>>, EngineError> {
+) -> Result<Option<FoundValue<'a>>, EngineError> {
     match expired {
         Some(expired) if expired.has(name)? => Ok(None),
         _ => fields.get(name),

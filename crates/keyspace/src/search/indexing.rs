@@ -7,7 +7,7 @@ use bytes::Bytes;
 use quorate_engine::EngineError;
 
 use super::candidates;
-use super::listing::{Indexed, Listing};
+use super::listing::{DocumentTerms, IndexResult};
 use crate::layout::search_index::Index;
 use crate::layout::search_state::{State, WORDS_FORMAT, WordTotals};
 use crate::store::meter::records_in;
@@ -21,7 +21,7 @@ const SCAN_RECORDS_MAX: u64 = 4096;
 
 /// The limits of one indexing step, which the leader chooses. The default step does nothing.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Indexing {
+pub struct IndexingLimits {
     /// The approximate work, in records.
     pub records_max: usize,
     /// The store is full, so the step may remove postings but must not add any.
@@ -31,7 +31,7 @@ pub struct Indexing {
     pub pauses_upgrades: bool,
 }
 
-impl Indexing {
+impl IndexingLimits {
     /// Returns the scan that a step may continue in an index. The initial scan comes first, because
     /// searches cannot use any postings without it.
     fn scan_of(self, state: &State, format: u64) -> Option<Scan> {
@@ -63,13 +63,17 @@ impl Scan {
 }
 
 /// Returns whether a step within `limits` has work in an index with this `state`.
-pub(crate) fn has_work(store: &Store, state: &State, limits: Indexing) -> bool {
+pub(crate) fn has_work(store: &Store, state: &State, limits: IndexingLimits) -> bool {
     !state.is_foreign && (state.has_queue || limits.scan_of(state, store.format()).is_some())
 }
 
 /// Performs one step. `seed` selects the first index, so that a busy index cannot starve others.
-pub(crate) fn update(store: &mut Store, limits: Indexing, seed: u64) -> Result<(), EngineError> {
-    let Indexing { records_max, is_full, .. } = limits;
+pub(crate) fn update(
+    store: &mut Store,
+    limits: IndexingLimits,
+    seed: u64,
+) -> Result<(), EngineError> {
+    let IndexingLimits { records_max, is_full, .. } = limits;
     let outdated =
         store.indexes().all().iter().filter(|index| has_work(store, &index.state, limits));
     let mut outdated = Vec::from_iter(outdated.cloned());
@@ -165,13 +169,13 @@ impl Step<'_> {
         if let Some(record) = store.record(&store.place(index.schema.db, key))? {
             work += records_in(record.payload_len());
             if record.kind() == index.schema.kind() {
-                let indexed = Indexed::compute(store.engine(), index, key, &record)?;
+                let indexed = IndexResult::compute(store.engine(), index, key, &record)?;
                 work += indexed.records;
                 (new, sketches) = (Some(indexed.listing), indexed.sketches);
             }
         }
         let state = &mut index.state;
-        let old = Listing::load(store.engine(), state, key)?;
+        let old = DocumentTerms::load(store.engine(), state, key)?;
         if self.is_full && new.is_some() && old != new {
             // Searches scan until there is space again, and the initial scan has covered this key.
             let key = Bytes::copy_from_slice(key);
@@ -179,7 +183,7 @@ impl Step<'_> {
             new = None;
         }
         if old != new {
-            Listing::recount(state, old.as_ref(), new.as_ref());
+            DocumentTerms::recount(state, old.as_ref(), new.as_ref());
             let record = state.listing_key(key);
             match &new {
                 Some(listing) => store.put_copy(record.as_slice(), &listing.encode())?,
@@ -221,11 +225,12 @@ impl Step<'_> {
     /// Counts the words that a document has lost or gained. Returns the work in records.
     fn update_frequencies(
         &mut self,
-        old: Option<&Listing>,
-        new: Option<&Listing>,
+        old: Option<&DocumentTerms>,
+        new: Option<&DocumentTerms>,
     ) -> Result<u64, EngineError> {
         let Self { store, index: Index { state, .. }, .. } = self;
-        let [old, new] = [old, new].map(|it| it.map(Listing::counted_words).unwrap_or_default());
+        let [old, new] =
+            [old, new].map(|it| it.map(DocumentTerms::counted_words).unwrap_or_default());
         let mut work = 0;
         for (words, others, change) in [(&old, &new, -1), (&new, &old, 1)] {
             for word in words.iter().filter(|word| others.binary_search(word).is_err()) {

@@ -5,7 +5,7 @@ use quorate_api::search::{Request, unknown_index};
 use quorate_engine::EngineError;
 use quorate_search::{Algorithm, Element, Field, FieldKind, Metric, Sortable, Storage};
 
-use super::listing::{Indexed, Listing};
+use super::listing::{DocumentTerms, IndexResult};
 use super::{candidates, find};
 use crate::context::reading::ReadContext;
 use crate::context::stop::{Outcome, wrong_arity};
@@ -88,15 +88,16 @@ fn current_counts(on: &ReadContext<'_>, index: &Index) -> Result<Option<State>, 
     let mut state = State { words: None, ..index.state.clone() };
     let Some(keys) = candidates::queued(on, &state)? else { return Ok(None) };
     for key in keys {
-        let old = Listing::load(on.reader, &state, &key)?;
+        let old = DocumentTerms::load(on.reader, &state, &key)?;
         let mut new = None;
         if let Some(record) = on.peek(&key)?.filter(|record| record.kind() == index.schema.kind()) {
             let format = index.state.format_of(&key);
-            let indexed = Indexed::without_words(on.reader, &index.schema, format, &key, &record)?;
+            let indexed =
+                IndexResult::without_words(on.reader, &index.schema, format, &key, &record)?;
             on.budgeted.spend_bytes(indexed.records, 0)?;
             new = Some(indexed.listing);
         }
-        Listing::recount(&mut state, old.as_ref(), new.as_ref());
+        DocumentTerms::recount(&mut state, old.as_ref(), new.as_ref());
     }
     Ok(Some(state))
 }

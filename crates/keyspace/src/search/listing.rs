@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use quorate_engine::{EngineError, Reader};
 use quorate_search::{TermFormat, Terms, WORDS_POSITION, WordTerms};
 
-use super::document::Stored;
+use super::document::StoredDocument;
 use crate::layout::codec::put_slice;
 use crate::layout::record::Record;
 use crate::layout::search_index::{Index, Schema, decode_slices};
@@ -23,7 +23,7 @@ const IS_VALID: u8 = 1;
 const HAS_LENGTH: u8 = 2;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Listing {
+pub(super) struct DocumentTerms {
     /// False if a value does not fit its field's type, so that no search returns the document.
     /// A document that exceeds the work limit before such a value is found counts as valid.
     pub(super) is_valid: bool,
@@ -34,15 +34,15 @@ pub(super) struct Listing {
 }
 
 /// The result of indexing one document.
-pub(super) struct Indexed {
-    pub(super) listing: Listing,
+pub(super) struct IndexResult {
+    pub(super) listing: DocumentTerms,
     /// The sketch for each term of a vector.
     pub(super) sketches: BTreeMap<Vec<u8>, Vec<u8>>,
     /// The work in records.
     pub(super) records: u64,
 }
 
-impl Indexed {
+impl IndexResult {
     /// Indexes a `record` of the schema's type. The result ignores expiry, because the removal of a
     /// key or field queues the key again.
     pub(super) fn compute(
@@ -70,7 +70,7 @@ impl Indexed {
         key: &[u8],
         record: &Record<'_>,
     ) -> Result<Self, EngineError> {
-        let stored = Stored::open(reader, schema, record, None, RECORDS_MAX)?;
+        let stored = StoredDocument::open(reader, schema, record, None, RECORDS_MAX)?;
         let mut is_valid = true;
         let mut vectors = Vec::new();
         let (terms, records) = stored.run(None, |document, work| {
@@ -92,7 +92,7 @@ impl Indexed {
             // Every error is an exceeded limit.
             Ok(_) | Err(_) => BTreeSet::from([OVERSIZED_TERM.to_vec()]),
         };
-        Ok(Self { listing: Listing { is_valid, length: None, terms }, sketches, records })
+        Ok(Self { listing: DocumentTerms { is_valid, length: None, terms }, sketches, records })
     }
 
     fn add_words(
@@ -102,7 +102,7 @@ impl Indexed {
         key: &[u8],
         record: &Record<'_>,
     ) -> Result<(), EngineError> {
-        let stored = Stored::open(reader, schema, record, None, WORD_RECORDS_MAX)?;
+        let stored = StoredDocument::open(reader, schema, record, None, WORD_RECORDS_MAX)?;
         let (words, records) = stored.run(None, |document, work| {
             quorate_search::word_terms(&schema.definition, document, work)
         })?;
@@ -120,7 +120,7 @@ impl Indexed {
     }
 }
 
-impl Listing {
+impl DocumentTerms {
     pub(super) fn load(
         reader: &dyn Reader,
         state: &State,

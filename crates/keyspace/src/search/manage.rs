@@ -9,14 +9,14 @@ use quorate_api::limits::{
 };
 use quorate_api::search::{Request, declared_prefixes, index_exists, unknown_index};
 use quorate_api::{Args, Reply};
-use quorate_engine::Deferral;
+use quorate_engine::DeferReason;
 use quorate_search::is_indexable;
 
-use super::document::Stored;
+use super::document::StoredDocument;
 use super::drop_step::{MARKER, STEP_FORMAT};
 use super::{authorize, candidates, find};
 use crate::context::applying::WriteContext;
-use crate::context::stop::{Outcome, Stop};
+use crate::context::stop::{EarlyExit, Outcome};
 use crate::layout::codec::put_slice;
 use crate::layout::record::Record;
 use crate::layout::search_index::{Index, Schema};
@@ -155,7 +155,7 @@ fn documents(
     on: &WriteContext<'_>,
     schema: &Schema,
     step_start: Option<&[u8]>,
-) -> Result<Documents, Stop> {
+) -> Result<Documents, EarlyExit> {
     let physical = on.store.system.databases.get().row(schema.db).physical;
     let engine = on.store.engine();
     let mut keys = Vec::new();
@@ -193,10 +193,10 @@ fn is_valid(
     schema: &Schema,
     record: &Record<'_>,
     records_left: &mut u64,
-) -> Result<bool, Stop> {
+) -> Result<bool, EarlyExit> {
     let meter = on.store.meter();
     let records_max = meter.records_left().min(*records_left);
-    let stored = Stored::open(on.store.engine(), schema, record, None, records_max)?;
+    let stored = StoredDocument::open(on.store.engine(), schema, record, None, records_max)?;
     let (result, records) =
         stored.run(None, |document, work| is_indexable(&schema.definition, document, work))?;
     meter.spend(records)?;
@@ -206,13 +206,13 @@ fn is_valid(
             Ok(is_valid)
         }
         // The event loop's limit differs between members, so it must not determine the reply.
-        Err(_) if records_max < *records_left => Err(meter.exceed(Deferral::OverBudget).into()),
+        Err(_) if records_max < *records_left => Err(meter.exceed(DeferReason::OverBudget).into()),
         Err(_) => Err(refuse_deletion("DD cannot validate the documents within a search's limits")),
     }
 }
 
-fn refuse_deletion(reason: &str) -> Stop {
-    Stop::Answer(Reply::err(format!(
+fn refuse_deletion(reason: &str) -> EarlyExit {
+    EarlyExit::Answer(Reply::err(format!(
         "{reason}; drop the index without DD, and delete the keys with SCAN and UNLINK"
     )))
 }

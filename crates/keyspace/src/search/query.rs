@@ -5,14 +5,14 @@ use std::time::Duration;
 use quorate_api::limits::SEARCH_RECORDS_MAX;
 use quorate_api::search::{Request, no_such_index, timed_out};
 use quorate_api::{Args, CommandId, Reply, Spec};
-use quorate_engine::{Deferral, EngineError};
-use quorate_search::{Document, Error, ErrorKind, Search, Work};
+use quorate_engine::{DeferReason, EngineError};
+use quorate_search::{Document, Error, ErrorKind, Search, WorkBudget};
 
 use super::content::Projection;
-use super::document::Stored;
+use super::document::StoredDocument;
 use super::{find, statistics, traversal};
 use crate::context::reading::ReadContext;
-use crate::context::stop::{Outcome, Stop};
+use crate::context::stop::{EarlyExit, Outcome};
 use crate::layout::record::Record;
 use crate::layout::search_index::{Index, Schema};
 use crate::types::hash::expiry::ExpiredFields;
@@ -37,7 +37,7 @@ pub(super) fn search(on: &ReadContext<'_>, request: &Request<'_>) -> Outcome {
     let search = Search::parse(&index.schema.definition, arguments).map_err(|it| stop(&it))?;
     let is_final = on.budgeted.restrict(SEARCH_RECORDS_MAX);
     match execute(on, index, &search) {
-        Err(Stop::Engine(EngineError::Deferred(Deferral::OverBudget)))
+        Err(EarlyExit::Engine(EngineError::Deferred(DeferReason::OverBudget)))
             if is_final || on.budgeted.check_interrupt().is_err() =>
         {
             Ok(timed_out())
@@ -47,9 +47,9 @@ pub(super) fn search(on: &ReadContext<'_>, request: &Request<'_>) -> Outcome {
 }
 
 /// Converts an evaluator's error. An exhausted budget moves the search to a worker thread.
-fn stop(error: &Error) -> Stop {
+fn stop(error: &Error) -> EarlyExit {
     match error.kind() {
-        ErrorKind::Budget => Stop::Engine(Deferral::OverBudget.into()),
+        ErrorKind::Budget => EarlyExit::Engine(DeferReason::OverBudget.into()),
         _ => Reply::err(error.to_string()).into(),
     }
 }
@@ -77,10 +77,11 @@ pub(super) fn evaluate<'a, T>(
     schema: &'a Schema,
     record: &'a Record<'_>,
     expired: Option<ExpiredFields<'a>>,
-    test: impl FnOnce(&dyn Document, &mut Work) -> Result<T, Error>,
-) -> Result<(T, u64), Stop> {
+    test: impl FnOnce(&dyn Document, &mut WorkBudget) -> Result<T, Error>,
+) -> Result<(T, u64), EarlyExit> {
     on.budgeted.check_interrupt()?;
-    let stored = Stored::open(on.reader, schema, record, expired, on.budgeted.records_left())?;
+    let stored =
+        StoredDocument::open(on.reader, schema, record, expired, on.budgeted.records_left())?;
     let (result, records) = stored.run(on.budgeted.interrupt(), test)?;
     on.budgeted.spend_bytes(records, 0)?;
     Ok((result.map_err(|error| stop(&error))?, records))

@@ -11,10 +11,10 @@ use quorate_engine::EngineError;
 use quorate_search::{Plan, Search, Statistics, TermFormat};
 
 use super::candidates;
-use super::listing::Listing;
+use super::listing::DocumentTerms;
 use super::query::evaluate;
 use crate::context::reading::ReadContext;
-use crate::context::stop::Stop;
+use crate::context::stop::EarlyExit;
 use crate::layout::record::Record;
 use crate::layout::search_index::Index;
 use crate::layout::space;
@@ -33,7 +33,7 @@ pub(super) fn complete(
     on: &ReadContext<'_>,
     index: &Index,
     search: &Search<'_>,
-) -> Result<Statistics, Stop> {
+) -> Result<Statistics, EarlyExit> {
     let Some(mut statistics) = search.statistics() else { return Ok(Statistics::default()) };
     let Index { schema, state } = index;
     if let Some(totals) = state.words {
@@ -47,7 +47,7 @@ pub(super) fn complete(
     let is_narrow = state.oldest_format() == Some(TermFormat::Five)
         && search.plan(TermFormat::Five) != Plan::Scan;
     for key in unindexed_keys(on, index, if is_narrow { SAMPLED_KEYS } else { KEYS_MAX })? {
-        if let Some(listing) = Listing::load(on.reader, state, &key)? {
+        if let Some(listing) = DocumentTerms::load(on.reader, state, &key)? {
             on.budgeted.spend_steps(listing.terms.len() * LISTED_TERM_STEPS)?;
             subtract(&mut statistics, &listing);
         }
@@ -86,7 +86,7 @@ fn unindexed_keys(
     Ok(keys)
 }
 
-fn subtract(statistics: &mut Statistics, listing: &Listing) {
+fn subtract(statistics: &mut Statistics, listing: &DocumentTerms) {
     let Some(length) = listing.length else { return };
     statistics.documents -= 1;
     statistics.length -= u64::from(length);

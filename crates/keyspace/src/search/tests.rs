@@ -6,10 +6,10 @@ use quorate_api::search::{no_such_index, restrict};
 use quorate_api::shards::KeySet;
 use quorate_api::{OwnedArgs, Reply};
 
-use super::Indexing;
+use super::IndexingLimits;
 use crate::layout::space;
 use crate::snapshot::Restore;
-use crate::testing::{Dice, TestKeyspace, audit, engine, records, show, words};
+use crate::testing::{TestKeyspace, TestRng, audit, engine, records, show, words};
 
 const HASHES: &str = "FT.CREATE h PREFIX 2 a: b: SCHEMA g TAG n NUMERIC";
 const DOCUMENTS: &str = "FT.CREATE j ON JSON SCHEMA $[0] AS g TAG $[1] AS n NUMERIC";
@@ -23,7 +23,7 @@ fn with(lines: &[&str]) -> TestKeyspace {
 }
 
 fn index_while(play: &mut TestKeyspace, is_full: bool) {
-    let limits = Indexing { records_max: 500, is_full, pauses_upgrades: false };
+    let limits = IndexingLimits { records_max: 500, is_full, pauses_upgrades: false };
     while play.keyspace.has_index_work(limits) {
         play.entry(|keyspace| keyspace.update_indexes(limits).unwrap());
     }
@@ -41,11 +41,11 @@ fn restart(play: &mut TestKeyspace) {
     play.keyspace = restored;
 }
 
-fn random_write(dice: &mut Dice) -> String {
-    let [key, other] = [(); 2].map(|()| dice.pick(&["a:", "a:1", "a:2", "b:1", "b:2", "c:1"]));
-    let tag = dice.pick(&["x", "X", "y", "x,y", "xy"]);
-    let number = dice.pick(&["1", "2", "-3", "true"]);
-    match dice.below(40) {
+fn random_write(rng: &mut TestRng) -> String {
+    let [key, other] = [(); 2].map(|()| rng.pick(&["a:", "a:1", "a:2", "b:1", "b:2", "c:1"]));
+    let tag = rng.pick(&["x", "X", "y", "x,y", "xy"]);
+    let number = rng.pick(&["1", "2", "-3", "true"]);
+    match rng.below(40) {
         0..=9 => format!("HSET {key} g {tag} n {number}"),
         10..=17 => format!(r#"JSON.SET {key} $ ["{tag}",{number}]"#),
         18..=19 => format!("JSON.NUMINCRBY {key} $[1] 1"),
@@ -58,8 +58,8 @@ fn random_write(dice: &mut Dice) -> String {
         30 => format!("PEXPIRE {key} 5"),
         31..=32 => format!("HPEXPIRE {key} 5 FIELDS 1 n"),
         33 => format!("HDEL {key} g"),
-        34 => dice.pick(&["FLUSHALL", "FT.DROPINDEX h", "FT.DROPINDEX j DD"]).to_owned(),
-        _ => dice.pick(&[HASHES, DOCUMENTS]).to_owned(),
+        34 => rng.pick(&["FLUSHALL", "FT.DROPINDEX h", "FT.DROPINDEX j DD"]).to_owned(),
+        _ => rng.pick(&[HASHES, DOCUMENTS]).to_owned(),
     }
 }
 
@@ -67,22 +67,26 @@ fn random_write(dice: &mut Dice) -> String {
 fn postings_find_the_same_documents_as_a_scan_however_far_indexing_lags() {
     let seed = std::env::var("QUORATE_TEST_SEED").map_or(1, |seed| seed.parse().unwrap());
     println!("QUORATE_TEST_SEED={seed}");
-    let mut dice = Dice(seed);
+    let mut rng = TestRng(seed);
     let mut play = with(&[]);
     let mut nonempty = 0;
     for _ in 0..1500 {
-        play.run(&random_write(&mut dice));
+        play.run(&random_write(&mut rng));
         play.now_ms += 1;
-        let records_max = dice.pick(&[0, 0, 1, 10, 100]);
-        let limits = Indexing { records_max, is_full: dice.below(10) == 0, ..Indexing::default() };
+        let records_max = rng.pick(&[0, 0, 1, 10, 100]);
+        let limits = IndexingLimits {
+            records_max,
+            is_full: rng.below(10) == 0,
+            ..IndexingLimits::default()
+        };
         play.entry(|keyspace| keyspace.update_indexes(limits).unwrap());
-        let index = dice.pick(&["h", "j"]);
-        let query = dice.pick(&["@g:{x}", "@n:[2 9]", "@g:{y} @n:[-5 1]", "@g:{xy*}|@n:[1 1]"]);
+        let index = rng.pick(&["h", "j"]);
+        let query = rng.pick(&["@g:{x}", "@n:[2 9]", "@g:{y} @n:[-5 1]", "@g:{xy*}|@n:[1 1]"]);
         let found = play.run(&format!("FT.SEARCH {index} \"{query}\" DIALECT 2"));
         let scanned = play.run(&format!("FT.SEARCH {index} \"-(-({query}))\" DIALECT 2"));
         assert_eq!(found, scanned, "{query}");
         nonempty += usize::from(matches!(found, Reply::Array(items) if items.len() > 1));
-        if dice.below(20) == 0 {
+        if rng.below(20) == 0 {
             play.entry(|keyspace| keyspace.housekeep(100, 100).unwrap());
             restart(&mut play);
             let info = play.say(&format!("FT.INFO {index}"));
@@ -119,12 +123,12 @@ fn a_search_reads_only_the_postings_of_its_most_selective_clause() {
 fn dropping_with_dd_deletes_exactly_the_documents_that_a_search_finds_at_any_size() {
     let seed = std::env::var("QUORATE_TEST_SEED").map_or(1, |seed| seed.parse().unwrap());
     println!("QUORATE_TEST_SEED={seed}");
-    let mut dice = Dice(seed);
+    let mut rng = TestRng(seed);
     let mut play = with(&["FT.CREATE j ON JSON SCHEMA $[0][*] AS a NUMERIC $[1] AS n NUMERIC"]);
     let keys = ["a", "b", "c", "d", "e", "f"];
     for (key, length) in keys.into_iter().zip([1, 1, 2_000, 2_000, 20_000, 20_000]) {
         let numbers = vec!["1"; length].join(",");
-        let last = if key == "f" { "true" } else { dice.pick(&["1", "null", "true", "{}"]) };
+        let last = if key == "f" { "true" } else { rng.pick(&["1", "null", "true", "{}"]) };
         assert_eq!(play.run(&format!("JSON.SET {key} $ [[{numbers}],{last}]")), Reply::Ok);
     }
     let found = play.say("FT.SEARCH j * NOCONTENT");

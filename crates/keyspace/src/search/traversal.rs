@@ -13,14 +13,14 @@
 use std::collections::BTreeSet;
 
 use quorate_engine::engine::Visitor;
-use quorate_engine::{Deferral, EngineError, Found};
-use quorate_search::{Collector, Results, Search, Statistics, TermFormat, Walk};
+use quorate_engine::{DeferReason, EngineError, FoundValue};
+use quorate_search::{Collector, Results, ScanOrder, Search, Statistics, TermFormat};
 
 use super::candidates::{self, continue_if};
-use super::listing::Listing;
+use super::listing::DocumentTerms;
 use super::query::evaluate;
 use crate::context::reading::ReadContext;
-use crate::context::stop::Stop;
+use crate::context::stop::EarlyExit;
 use crate::layout::record::Record;
 use crate::layout::search_index::Index;
 use crate::layout::search_state::term;
@@ -40,7 +40,7 @@ pub(super) fn run(
     index: &Index,
     search: &Search<'_>,
     statistics: &Statistics,
-) -> Result<Results, Stop> {
+) -> Result<Results, EarlyExit> {
     let begin = || Traversal {
         on,
         index,
@@ -82,11 +82,11 @@ struct Traversal<'a> {
 }
 
 impl Traversal<'_> {
-    fn offer_key(&mut self, key: &[u8]) -> Result<(), Stop> {
+    fn offer_key(&mut self, key: &[u8]) -> Result<(), EarlyExit> {
         self.on.peek(key)?.map_or(Ok(()), |record| self.offer(key, &record))
     }
 
-    fn offer(&mut self, key: &[u8], record: &Record<'_>) -> Result<(), Stop> {
+    fn offer(&mut self, key: &[u8], record: &Record<'_>) -> Result<(), EarlyExit> {
         let Self { on, index, collector, .. } = self;
         if record.kind() == index.schema.kind() && on.visible(record) {
             let expired = Some(ExpiredFields::of(on, record));
@@ -98,7 +98,7 @@ impl Traversal<'_> {
     }
 
     /// Offers `key` later, unless the sketch in its `posting` excludes the key.
-    fn add_to_shortlist(&mut self, key: &[u8], posting: &[u8]) -> Result<(), Stop> {
+    fn add_to_shortlist(&mut self, key: &[u8], posting: &[u8]) -> Result<(), EarlyExit> {
         let distance_min = self.collector.distance_min(posting.get(1..).unwrap_or_default());
         if self.collector.excludes(distance_min) {
             return Ok(());
@@ -109,7 +109,7 @@ impl Traversal<'_> {
     }
 
     /// Offers the nearest keys first, whose distances then exclude most of the other keys.
-    fn offer_shortlist(&mut self) -> Result<(), Stop> {
+    fn offer_shortlist(&mut self) -> Result<(), EarlyExit> {
         let mut shortlist = std::mem::take(&mut self.shortlist);
         self.shortlist_bytes = 0;
         shortlist.sort_by(|one, other| one.0.total_cmp(&other.0));
@@ -122,21 +122,21 @@ impl Traversal<'_> {
     }
 
     /// Moves the search to a thread with a larger budget at once if it cannot visit all documents.
-    fn require_budget_for_all(&self) -> Result<(), Stop> {
+    fn require_budget_for_all(&self) -> Result<(), EarlyExit> {
         if self.on.budgeted.records_left() < self.index.state.documents {
-            return Err(Stop::Engine(Deferral::OverBudget.into()));
+            return Err(EarlyExit::Engine(DeferReason::OverBudget.into()));
         }
         Ok(())
     }
 
-    fn scan_all(mut self) -> Result<Results, Stop> {
+    fn scan_all(mut self) -> Result<Results, EarlyExit> {
         self.require_budget_for_all()?;
         self.scan_until(|_, _| false)?;
         Ok(self.collector.finish())
     }
 
     /// Offers the records under the schema's prefixes in key order, until `is_done` for a key.
-    fn scan_until(&mut self, is_done: fn(&Collector<'_>, &[u8]) -> bool) -> Result<(), Stop> {
+    fn scan_until(&mut self, is_done: fn(&Collector<'_>, &[u8]) -> bool) -> Result<(), EarlyExit> {
         let (on, index) = (self.on, self.index);
         for prefix in &index.schema.prefixes {
             let start = space::meta(on.row().physical, prefix);
@@ -163,7 +163,7 @@ impl Traversal<'_> {
         keys: &[Vec<u8>],
         unsettled: &[Vec<u8>],
         vector_field: Option<usize>,
-    ) -> Result<(), Stop> {
+    ) -> Result<(), EarlyExit> {
         let vector_term = vector_field.map(|field| term(field, b""));
         for key in keys.iter().filter(|key| unsettled.binary_search(key).is_err()) {
             let Some(term) = &vector_term else {
@@ -180,7 +180,7 @@ impl Traversal<'_> {
     }
 
     /// Offers each settled key that has a vector in `field`, unless its sketch excludes the key.
-    fn scan_sketches(&mut self, field: usize, unsettled: &[Vec<u8>]) -> Result<(), Stop> {
+    fn scan_sketches(&mut self, field: usize, unsettled: &[Vec<u8>]) -> Result<(), EarlyExit> {
         self.require_budget_for_all()?;
         let on = self.on;
         let start = self.index.state.posting_key(&term(field, b""), b"");
@@ -204,24 +204,24 @@ impl Traversal<'_> {
     }
 
     /// Executes a search for `*`. Returns `None` if the search must scan after all.
-    fn walk(mut self, walk: Walk) -> Result<Option<Results>, Stop> {
+    fn walk(mut self, walk: ScanOrder) -> Result<Option<Results>, EarlyExit> {
         let Some(unsettled) = candidates::unsettled_or_expired(self.on, self.index)? else {
             return Ok(None);
         };
         let mut total = self.index.state.documents;
         for key in &unsettled {
-            let listing = Listing::load(self.on.reader, &self.index.state, key)?;
+            let listing = DocumentTerms::load(self.on.reader, &self.index.state, key)?;
             total -= u64::from(listing.is_some_and(|listing| listing.is_valid));
             self.offer_key(key)?;
         }
         let total = usize::try_from(total).unwrap_or(usize::MAX) + self.collector.matches();
         let is_final = match walk {
-            Walk::Keys => {
+            ScanOrder::Keys => {
                 self.collector.clear();
                 self.scan_until(|collector, key| collector.is_final_at(None, key))?;
                 true
             }
-            Walk::Numbers { field, is_descending } => {
+            ScanOrder::Numbers { field, is_descending } => {
                 self.walk_numbers(field, is_descending, unsettled)?
                     || self.collector.matches() == total
             }
@@ -236,7 +236,7 @@ impl Traversal<'_> {
         field: usize,
         is_descending: bool,
         offered: Vec<Vec<u8>>,
-    ) -> Result<bool, Stop> {
+    ) -> Result<bool, EarlyExit> {
         let reader = self.on.reader;
         let start = self.index.state.posting_key(&term(field, b""), b"");
         let (start, end) = (start.as_slice(), start.end());
@@ -264,13 +264,13 @@ impl Traversal<'_> {
 }
 
 /// A visitor that can fail, and that returns whether the visit continues.
-type TryVisitor<'a> = &'a mut dyn FnMut(&[u8], &Found<'_>) -> Result<bool, Stop>;
+type TryVisitor<'a> = &'a mut dyn FnMut(&[u8], &FoundValue<'_>) -> Result<bool, EarlyExit>;
 
 /// Runs `visit` with a visitor that can fail. Returns true if the visit reached the end.
 fn try_visit(
     visit: impl FnOnce(Visitor<'_>) -> Result<(), EngineError>,
     visitor: TryVisitor<'_>,
-) -> Result<bool, Stop> {
+) -> Result<bool, EarlyExit> {
     let mut result = Ok(true);
     visit(&mut |key, value| {
         result = visitor(key, value);

@@ -20,7 +20,7 @@ pub struct KeyCounts {
 
 /// The size and identity of one logical database, from which two states reveal a loss of keys.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct DatabaseCensus {
+pub struct DatabaseCounts {
     /// The physical ID. A flush assigns a new ID, and SWAPDB moves the ID with the keys.
     pub physical: u32,
     /// The number of keys outside the cache list.
@@ -29,36 +29,36 @@ pub struct DatabaseCensus {
 
 /// The key counts of one Raft group's state.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Census {
+pub struct GroupCounts {
     /// The total numbers of keys, including cache keys.
     pub counts: KeyCounts,
     /// Each logical database, starting with database 0. Empty if the databases are unknown.
-    pub databases: Vec<DatabaseCensus>,
+    pub databases: Vec<DatabaseCounts>,
 }
 
-impl Census {
+impl GroupCounts {
     /// Reads the census from the `start` of a stream, which must include the second record, the
     /// databases record.
     ///
     /// # Errors
     /// The stream is malformed.
     pub fn of(start: &[u8]) -> Result<Self, RestoreError> {
-        let mut reader = CensusReader::default();
+        let mut reader = CountsReader::default();
         reader.feed(start)?;
         Ok(reader.census())
     }
 }
 
-/// Computes a [`Census`] from the start of a stream that arrives in pieces.
+/// Computes a [`GroupCounts`] from the start of a stream that arrives in pieces.
 #[derive(Debug, Default)]
-pub struct CensusReader {
+pub struct CountsReader {
     stream: StreamReader,
     databases: Option<Databases>,
     /// `None` until the stream has passed the position of the versioned keys' counter.
     versioned_keys: Option<u64>,
 }
 
-impl CensusReader {
+impl CountsReader {
     /// Reads the next piece of the stream.
     ///
     /// # Errors
@@ -99,23 +99,23 @@ impl CensusReader {
 
     /// Returns the census of the pieces so far. Until the stream has reached the cache list, a
     /// database that is entirely a cache counts as an ordinary database.
-    pub fn census(&self) -> Census {
-        let Some(databases) = &self.databases else { return Census::default() };
+    pub fn census(&self) -> GroupCounts {
+        let Some(databases) = &self.databases else { return GroupCounts::default() };
         let keys = databases.rows().map(|(_, row)| row.keys).fold(0, u64::saturating_add);
         let versioned_keys =
             if databases.has_foreign_versioned() { Some(0) } else { self.versioned_keys };
-        Census { counts: KeyCounts { keys, versioned_keys }, databases: census_of(databases) }
+        GroupCounts { counts: KeyCounts { keys, versioned_keys }, databases: census_of(databases) }
     }
 }
 
 impl Keyspace {
-    /// Returns the [`Census::databases`] that a snapshot of the current state would have.
-    pub fn database_census(&self) -> Vec<DatabaseCensus> {
+    /// Returns the [`GroupCounts::databases`] that a snapshot of the current state would have.
+    pub fn database_census(&self) -> Vec<DatabaseCounts> {
         census_of(self.store.system.databases.get())
     }
 }
 
-fn census_of(databases: &Databases) -> Vec<DatabaseCensus> {
+fn census_of(databases: &Databases) -> Vec<DatabaseCounts> {
     let mut census = Vec::new();
     for (db, row) in databases.rows() {
         // Unlike eviction, treat a key as a cache key only if it is known to be one: an empty list
@@ -127,7 +127,7 @@ fn census_of(databases: &Databases) -> Vec<DatabaseCensus> {
             None => 0,
         };
         let keys = row.keys.saturating_sub(cached);
-        census.push(DatabaseCensus { physical: row.physical, keys });
+        census.push(DatabaseCounts { physical: row.physical, keys });
     }
     census
 }

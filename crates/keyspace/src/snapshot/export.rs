@@ -13,7 +13,7 @@ const PIECE_BYTES: usize = 64 * 1024;
 
 /// The result of an export.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Exported {
+pub enum ExportSummary {
     /// The sink has received the whole stream.
     Whole {
         /// The number of records in the stream.
@@ -26,13 +26,13 @@ pub enum Exported {
 }
 
 /// Collects small writes into larger parts.
-struct Pieces<'a> {
+struct ChunkBuffer<'a> {
     sink: &'a mut dyn FnMut(&[u8]) -> ControlFlow<()>,
     piece: Vec<u8>,
     bytes: u64,
 }
 
-impl Pieces<'_> {
+impl ChunkBuffer<'_> {
     fn push(&mut self, bytes: &[u8]) -> ControlFlow<()> {
         if self.piece.len() + bytes.len() > PIECE_BYTES {
             self.flush()?;
@@ -70,8 +70,8 @@ impl Pieces<'_> {
 pub fn export(
     view: &dyn View,
     sink: &mut dyn FnMut(&[u8]) -> ControlFlow<()>,
-) -> Result<Exported, EngineError> {
-    let mut pieces = Pieces { sink, piece: Vec::with_capacity(PIECE_BYTES), bytes: 0 };
+) -> Result<ExportSummary, EngineError> {
+    let mut pieces = ChunkBuffer { sink, piece: Vec::with_capacity(PIECE_BYTES), bytes: 0 };
     let mut records: u64 = 0;
     let mut flow = pieces.push(&MAGIC);
     if flow.is_continue() {
@@ -91,8 +91,8 @@ pub fn export(
         pieces.flush()
     };
     Ok(match end() {
-        ControlFlow::Continue(()) => Exported::Whole { records, bytes: pieces.bytes },
-        ControlFlow::Break(()) => Exported::Stopped,
+        ControlFlow::Continue(()) => ExportSummary::Whole { records, bytes: pieces.bytes },
+        ControlFlow::Break(()) => ExportSummary::Stopped,
     })
 }
 

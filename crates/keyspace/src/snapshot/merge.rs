@@ -19,14 +19,14 @@ mod tests;
 
 use quorate_api::shards::KeySet;
 use quorate_api::{CommandId, OwnedArgs, command};
-use quorate_engine::{EngineError, Found};
+use quorate_engine::{EngineError, FoundValue};
 
 use super::work_off;
 use crate::keyspace::Keyspace;
 use crate::layout::codec::Decoder;
 use crate::layout::database::Databases;
 use crate::layout::record::Record;
-use crate::layout::revision::{Moment, revision};
+use crate::layout::revision::{EntryStamp, revision};
 use crate::layout::search_index::Index;
 use crate::layout::space::{self, KeyBuf, damaged};
 use crate::layout::system_space::{self, CLUSTER_FORMAT};
@@ -48,7 +48,7 @@ const _: () = assert!(ENTRY_BYTES / OVERHEAD_BYTES < quorate_api::limits::ENTRY_
 
 /// The data of the shards that a merged state does not contain.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Omitted {
+pub struct OmittedData {
     /// The arguments of FT.CREATE for each index whose name an earlier shard also uses.
     pub indexes: Vec<Vec<Vec<u8>>>,
     /// True if a shard had an unfinished import. Each shard numbers the steps of an import
@@ -63,7 +63,7 @@ pub struct Merge {
     target: Target,
     /// `None` while the records belong to the root group.
     shard: Option<Shard>,
-    omitted: Omitted,
+    omitted: OmittedData,
 }
 
 impl Merge {
@@ -76,7 +76,7 @@ impl Merge {
         if !root.databases().is_empty() {
             return Err(EngineError::Damage("the root group still owns Redis keys".to_owned()));
         }
-        root.begin_beyond(Moment { index, timestamp_ms: 0, seed: 0 });
+        root.begin_beyond(EntryStamp { index, timestamp_ms: 0, seed: 0 });
         let store = &mut root.store;
         store.drop_indexes(&|_| true)?;
         // The memory limit is the root group's share, which would evict the shards' scripts and
@@ -97,7 +97,7 @@ impl Merge {
         // The shards' tombstones are dropped, so an earlier watch of an absent key must abort.
         store.system.housekeeping.change().floor = revision(index, 0);
         let target = Target { keyspace: root, index, entry_bytes: 0, objects: 0, timestamp_ms: 0 };
-        Ok(Self { target, shard: None, omitted: Omitted::default() })
+        Ok(Self { target, shard: None, omitted: OmittedData::default() })
     }
 
     /// Continues with the shard that has the `system` records, and that owns `keys`. The key sets
@@ -161,7 +161,7 @@ impl Merge {
     ///
     /// # Errors
     /// The engine failed, or the records of the last shard are inconsistent.
-    pub fn finish(mut self) -> Result<(Keyspace, Omitted), EngineError> {
+    pub fn finish(mut self) -> Result<(Keyspace, OmittedData), EngineError> {
         self.finish_shard()?;
         self.target.finish_entry()?;
         Ok((self.target.keyspace, self.omitted))
@@ -222,7 +222,7 @@ impl Shard {
         let (physical, key) = space::parts_of_meta(meta)?;
         let db = self.system.store.system.databases.get().logical(physical);
         let Some(db) = db.filter(|db| self.keys.contains(*db, key)) else { return Ok(()) };
-        let mut record = Record::decode(Found::Small(value))?;
+        let mut record = Record::decode(FoundValue::Small(value))?;
         if let Some(object) = record.brief().object() {
             record = record.with_object(*record.head(), target.renumber(&self.system, object)?);
         }
@@ -279,7 +279,11 @@ impl Target {
     fn next_entry(&mut self) -> Result<(), EngineError> {
         self.finish_entry()?;
         self.index += 1;
-        self.keyspace.begin(Moment { index: self.index, timestamp_ms: self.timestamp_ms, seed: 0 });
+        self.keyspace.begin(EntryStamp {
+            index: self.index,
+            timestamp_ms: self.timestamp_ms,
+            seed: 0,
+        });
         self.entry_bytes = 0;
         self.objects = 0;
         Ok(())
@@ -316,7 +320,7 @@ impl Target {
     fn take_renumbered(&mut self, old: u64) -> Result<Option<u64>, EngineError> {
         let key = renumbered_key(old);
         let stored = self.keyspace.engine().get(key.as_slice())?;
-        let Some(stored) = stored.map(Found::into_bytes) else { return Ok(None) };
+        let Some(stored) = stored.map(FoundValue::into_bytes) else { return Ok(None) };
         self.keyspace.store.delete(key.as_slice())?;
         Decoder::new(&stored).u64().map(Some).ok_or_else(|| damaged("renumbered object"))
     }

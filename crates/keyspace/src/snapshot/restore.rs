@@ -14,11 +14,11 @@ const MAINTAINED: usize = 100_000;
 /// [`Keyspace`].
 pub struct Restore {
     stream: StreamReader,
-    filling: Filling,
+    filling: RestoreTarget,
 }
 
 /// The engine into which the snapshot is being restored.
-struct Filling {
+struct RestoreTarget {
     engine: Box<dyn Engine>,
     batch_bytes: usize,
 }
@@ -34,7 +34,7 @@ impl Restore {
     /// until [`Restore::finish`] it holds an incomplete state.
     pub fn new(mut engine: Box<dyn Engine>) -> Self {
         engine.reset();
-        Self { stream: StreamReader::default(), filling: Filling { engine, batch_bytes: 0 } }
+        Self { stream: StreamReader::default(), filling: RestoreTarget { engine, batch_bytes: 0 } }
     }
 
     /// Restores the next piece of the stream.
@@ -66,7 +66,7 @@ impl Restore {
     }
 }
 
-impl Filling {
+impl RestoreTarget {
     fn put(&mut self, record: StreamRecord<'_>) -> Result<(), RestoreError> {
         self.engine.put_copy(record.key, record.value)?;
         self.batch_bytes += record.key.len() + record.value.len();

@@ -14,7 +14,7 @@ use crate::layout::space::SYSTEM;
 
 /// A part of the stream.
 #[derive(Debug)]
-pub enum Sifted<'a> {
+pub enum StreamPart<'a> {
     /// The system records, as a keyspace without keys. This part comes once, before all other
     /// parts.
     System(Box<Keyspace>),
@@ -23,44 +23,44 @@ pub enum Sifted<'a> {
 }
 
 /// Receives the parts.
-pub type TakeSifted<'a> = &'a mut dyn FnMut(Sifted<'_>) -> Result<(), RestoreError>;
+pub type PartSink<'a> = &'a mut dyn FnMut(StreamPart<'_>) -> Result<(), RestoreError>;
 
 /// Separates the system records in a snapshot stream from the user data.
 #[derive(Debug, Default)]
-pub struct Sieve {
+pub struct StreamSplitter {
     stream: StreamReader,
-    collected: Collected,
+    collected: SystemBuffer,
 }
 
 /// The system records so far; `None` once they were passed on.
 #[derive(Debug)]
-struct Collected(Option<MemoryEngine>);
+struct SystemBuffer(Option<MemoryEngine>);
 
-impl Default for Collected {
+impl Default for SystemBuffer {
     fn default() -> Self {
         Self(Some(MemoryEngine::new()))
     }
 }
 
-impl Collected {
+impl SystemBuffer {
     /// Passes the keyspace to `take`, unless that was done before.
-    fn give(&mut self, applied: u64, take: TakeSifted<'_>) -> Result<(), RestoreError> {
+    fn give(&mut self, applied: u64, take: PartSink<'_>) -> Result<(), RestoreError> {
         let Some(mut engine) = self.0.take() else { return Ok(()) };
         if applied == 0 {
             return Err(RestoreError::Malformed("it holds no entry"));
         }
         engine.write(applied)?;
-        take(Sifted::System(Box::new(Keyspace::open(Box::new(engine))?)))
+        take(StreamPart::System(Box::new(Keyspace::open(Box::new(engine))?)))
     }
 }
 
-impl Sieve {
+impl StreamSplitter {
     /// Reads the next part of the stream.
     ///
     /// # Errors
     /// The stream is malformed or does not contain a keyspace, or `take` has failed. Reading cannot
     /// continue.
-    pub fn feed(&mut self, piece: &[u8], take: TakeSifted<'_>) -> Result<(), RestoreError> {
+    pub fn feed(&mut self, piece: &[u8], take: PartSink<'_>) -> Result<(), RestoreError> {
         let collected = &mut self.collected;
         self.stream.feed(piece, &mut |record| match &mut collected.0 {
             Some(engine) if record.key.first() == Some(&SYSTEM) => {
@@ -68,7 +68,7 @@ impl Sieve {
             }
             _ => {
                 collected.give(record.applied, take)?;
-                take(Sifted::Record(record.key, record.value))
+                take(StreamPart::Record(record.key, record.value))
             }
         })
     }
@@ -77,7 +77,7 @@ impl Sieve {
     ///
     /// # Errors
     /// The stream was incomplete or does not contain a keyspace, or `take` has failed.
-    pub fn finish(mut self, take: TakeSifted<'_>) -> Result<u64, RestoreError> {
+    pub fn finish(mut self, take: PartSink<'_>) -> Result<u64, RestoreError> {
         self.stream.finish()?;
         self.collected.give(self.stream.applied(), take)?;
         Ok(self.stream.records())

@@ -61,7 +61,7 @@ impl StreamWriter {
 
 /// The part of the stream that comes next.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-enum Expecting {
+enum ReaderState {
     #[default]
     Header,
     Record,
@@ -80,13 +80,13 @@ pub struct StreamRecord<'a> {
 }
 
 /// Receives the records of a stream.
-pub type TakeRecord<'a> = &'a mut dyn FnMut(StreamRecord<'_>) -> Result<(), RestoreError>;
+pub type RecordSink<'a> = &'a mut dyn FnMut(StreamRecord<'_>) -> Result<(), RestoreError>;
 
 /// Reads a stream that comes in parts of any size. It checks the format: the start, the end, the
 /// order of the records and their lengths. It does not check what they mean.
 #[derive(Debug, Default)]
 pub struct StreamReader {
-    expecting: Expecting,
+    expecting: ReaderState,
     /// The start of a record that is still incomplete.
     pending: Vec<u8>,
     applied: u64,
@@ -109,7 +109,7 @@ impl StreamReader {
     ///
     /// # Errors
     /// The stream is malformed, or `take` has failed. Reading cannot continue.
-    pub fn feed(&mut self, piece: &[u8], take: TakeRecord<'_>) -> Result<(), RestoreError> {
+    pub fn feed(&mut self, piece: &[u8], take: RecordSink<'_>) -> Result<(), RestoreError> {
         if self.pending.is_empty() {
             let taken = self.decode(piece, take)?;
             self.pending.extend_from_slice(piece.get(taken..).unwrap_or_default());
@@ -124,14 +124,16 @@ impl StreamReader {
     }
 
     /// Decodes the complete records in `bytes`; returns the number of bytes consumed.
-    fn decode(&mut self, bytes: &[u8], take: TakeRecord<'_>) -> Result<usize, RestoreError> {
+    fn decode(&mut self, bytes: &[u8], take: RecordSink<'_>) -> Result<usize, RestoreError> {
         let mut rest = bytes;
         while !rest.is_empty() {
             let mut decoder = Decoder::new(rest);
             let taken = match self.expecting {
-                Expecting::Header => self.take_header(&mut decoder)?,
-                Expecting::Record => self.take_record(&mut decoder, take)?,
-                Expecting::Nothing => return Err(RestoreError::Malformed("bytes behind its end")),
+                ReaderState::Header => self.take_header(&mut decoder)?,
+                ReaderState::Record => self.take_record(&mut decoder, take)?,
+                ReaderState::Nothing => {
+                    return Err(RestoreError::Malformed("bytes behind its end"));
+                }
             };
             if taken.is_none() {
                 break;
@@ -149,14 +151,14 @@ impl StreamReader {
             return Err(RestoreError::Malformed("it is none, or of another version"));
         }
         self.applied = applied;
-        self.expecting = Expecting::Record;
+        self.expecting = ReaderState::Record;
         Ok(Some(()))
     }
 
     fn take_record(
         &mut self,
         decoder: &mut Decoder<'_>,
-        take: TakeRecord<'_>,
+        take: RecordSink<'_>,
     ) -> Result<Option<()>, RestoreError> {
         match decoder.u8() {
             Some(RECORD) => {}
@@ -193,7 +195,7 @@ impl StreamReader {
         if records != self.records {
             return Err(RestoreError::Malformed("another number of records than it says"));
         }
-        self.expecting = Expecting::Nothing;
+        self.expecting = ReaderState::Nothing;
         Ok(Some(()))
     }
 
@@ -202,7 +204,7 @@ impl StreamReader {
     /// # Errors
     /// The stream was incomplete.
     pub fn finish(&self) -> Result<(), RestoreError> {
-        if self.expecting != Expecting::Nothing {
+        if self.expecting != ReaderState::Nothing {
             return Err(RestoreError::Malformed("it ends early"));
         }
         if self.applied == 0 || self.records == 0 {

@@ -37,7 +37,7 @@ fn refused(stream: &[u8]) -> String {
 fn a_census_leaves_out_listed_caches_and_shows_a_flush_but_not_a_swap_as_a_new_database() {
     let mut play = TestKeyspace::in_format(5);
     let census = |play: &mut TestKeyspace| {
-        let databases = Census::of(&play.snapshot()).unwrap().databases;
+        let databases = GroupCounts::of(&play.snapshot()).unwrap().databases;
         assert_eq!(databases, play.keyspace.database_census());
         databases
     };
@@ -60,12 +60,12 @@ fn a_census_leaves_out_listed_caches_and_shows_a_flush_but_not_a_swap_as_a_new_d
 fn the_start_of_a_stream_counts_its_keys() {
     let mut play = some_state();
     let counts = |keys, versioned_keys| KeyCounts { keys, versioned_keys };
-    assert_eq!(Census::of(&play.snapshot()[..600]).unwrap().counts, counts(48, None));
-    assert_eq!(Census::of(&play.snapshot()[..2000]).unwrap().counts, counts(48, Some(0)));
+    assert_eq!(GroupCounts::of(&play.snapshot()[..600]).unwrap().counts, counts(48, None));
+    assert_eq!(GroupCounts::of(&play.snapshot()[..2000]).unwrap().counts, counts(48, Some(0)));
     // The records of flushed keys are still in the stream.
     play.run("FLUSHALL");
     play.run("VKV.PUT k v");
-    assert_eq!(Census::of(&play.snapshot()).unwrap().counts, counts(0, Some(1)));
+    assert_eq!(GroupCounts::of(&play.snapshot()).unwrap().counts, counts(0, Some(1)));
 }
 
 #[test]
@@ -115,7 +115,7 @@ fn large_values_are_exported_in_one_piece_and_restored() {
         longest = longest.max(piece.len());
         ControlFlow::Continue(())
     });
-    let Ok(Exported::Whole { records, bytes }) = exported else { panic!("{exported:?}") };
+    let Ok(ExportSummary::Whole { records, bytes }) = exported else { panic!("{exported:?}") };
     let stream = play.snapshot();
     assert_eq!((records, bytes), (8, stream.len() as u64));
     assert!(longest > 1_000_000);
@@ -203,11 +203,11 @@ fn a_sieve_separates_the_system_records_from_the_keys() {
     let play = some_state();
     let stream = play.snapshot();
     for piece_bytes in [1, 7, 1000, usize::MAX] {
-        let mut sieve = Sieve::default();
+        let mut stream_splitter = StreamSplitter::default();
         let (mut again, mut writer) = (Vec::new(), StreamWriter::default());
-        let mut take = |sifted: Sifted<'_>| {
-            match sifted {
-                Sifted::System(keyspace) => {
+        let mut take = |stream_part: StreamPart<'_>| {
+            match stream_part {
+                StreamPart::System(keyspace) => {
                     assert_eq!(keyspace.digest(), play.keyspace.digest());
                     assert_eq!(keyspace.databases(), play.keyspace.databases());
                     writer = StreamWriter::begin(keyspace.applied(), &mut again);
@@ -216,14 +216,14 @@ fn a_sieve_separates_the_system_records_from_the_keys() {
                         ControlFlow::Continue(())
                     })?;
                 }
-                Sifted::Record(key, value) => writer.record(key, value, &mut again),
+                StreamPart::Record(key, value) => writer.record(key, value, &mut again),
             }
             Ok(())
         };
         for piece in stream.chunks(piece_bytes) {
-            sieve.feed(piece, &mut take).unwrap();
+            stream_splitter.feed(piece, &mut take).unwrap();
         }
-        let records = sieve.finish(&mut take).unwrap();
+        let records = stream_splitter.finish(&mut take).unwrap();
         assert_eq!(records, writer.records());
         writer.end(&mut again);
         assert!(again == stream, "{piece_bytes} bytes at a time");
@@ -234,22 +234,22 @@ fn a_sieve_separates_the_system_records_from_the_keys() {
 fn a_sieve_refuses_what_a_restore_refuses() {
     let stream = some_state().snapshot();
     let sift = |stream: &[u8]| {
-        let mut sieve = Sieve::default();
-        stream.chunks(64).try_for_each(|piece| sieve.feed(piece, &mut |_| Ok(())))?;
-        sieve.finish(&mut |_| Ok(())).map(drop)
+        let mut stream_splitter = StreamSplitter::default();
+        stream.chunks(64).try_for_each(|piece| stream_splitter.feed(piece, &mut |_| Ok(())))?;
+        stream_splitter.finish(&mut |_| Ok(())).map(drop)
     };
     let texts = |stream: &[u8]| {
         (sift(stream).unwrap_err().to_string(), restore(stream, 64).unwrap_err().to_string())
     };
     for len in 0..stream.len() {
-        let (sifted, restored) = texts(&stream[..len]);
-        assert_eq!(sifted, restored, "cut to {len}");
+        let (stream_part, restored) = texts(&stream[..len]);
+        assert_eq!(stream_part, restored, "cut to {len}");
     }
     for (at, byte) in [(7, b'2'), (15, 9), (16, 9), (17, 9), (25, 0x7f), (stream.len() - 1, 9)] {
         let mut changed = stream.clone();
         changed[at] = byte;
-        let (sifted, restored) = texts(&changed);
-        assert_eq!(sifted, restored, "byte {at}");
+        let (stream_part, restored) = texts(&changed);
+        assert_eq!(stream_part, restored, "byte {at}");
     }
     // System records without any key are a valid state, too.
     let mut bare = TestKeyspace::default();

@@ -5,7 +5,7 @@ use std::ops::ControlFlow;
 
 use quorate_engine::EngineError;
 
-use super::{Elements, KeyLocation, Store};
+use super::{ElementCleanup, KeyLocation, Store};
 use crate::layout::record::RecordSummary;
 use crate::layout::space::KeyBuf;
 
@@ -38,7 +38,7 @@ impl Store {
         place: &KeyLocation<'_>,
         old: &RecordSummary,
     ) -> Result<(), EngineError> {
-        self.take_away(place, old, Elements::Drop, None)
+        self.take_away(place, old, ElementCleanup::Drop, None)
     }
 
     /// Runs `expire` on an expired key. A foreign key must expire here too, or it would block the

@@ -9,7 +9,7 @@ use quorate_engine::{EngineError, Reader};
 use crate::layout::database::Databases;
 use crate::layout::space::damaged;
 use crate::layout::system_space;
-use crate::store::usage::{KeyHash, Usage};
+use crate::store::usage::{AccessTable, KeyHash};
 
 /// In EVICTION.SET and in the record: the policy that the leader was started with.
 pub(crate) const CONFIGURED: &str = "configured";
@@ -23,7 +23,7 @@ pub(crate) struct Eviction {
     pub(crate) configured: EvictionPolicy,
     /// The key usage table, or `None` if the policy needs none. Dry runs, read-only copies and
     /// frozen states share the table.
-    pub(crate) usage: Option<Arc<Usage>>,
+    pub(crate) usage: Option<Arc<AccessTable>>,
     /// Keys that were evicted since the process started.
     pub(crate) evicted: u64,
 }
@@ -64,7 +64,7 @@ impl Eviction {
             _ => None,
         };
         if self.usage.as_ref().map(|usage| usage.counts()) != counts {
-            self.usage = counts.map(|counts| Arc::new(Usage::new(counts)));
+            self.usage = counts.map(|counts| Arc::new(AccessTable::new(counts)));
         }
         self.usage.iter().for_each(|usage| usage.tune(&self.settings));
     }
@@ -117,7 +117,7 @@ impl Eviction {
 }
 
 #[inline(never)]
-fn note(usage: &Usage, physical: u32, spec: &Spec, args: Args<'_>) {
+fn note(usage: &AccessTable, physical: u32, spec: &Spec, args: Args<'_>) {
     use Id::{Exists, Expiretime, Memory, Object, Pexpiretime, Pttl, Revisions, Ttl, Type};
     // As in Redis, inspecting a key's metadata does not count as using it.
     let asks = matches!(

@@ -17,19 +17,19 @@ pub(crate) fn is_worth_it(nth: usize, args: Args<'_>) -> bool {
 
 /// Sends a prefetch hint for the first `EXPECTED_MAX` of `records`.
 pub(crate) fn give(reader: &dyn Reader, records: impl Iterator<Item = KeyBuf>) {
-    let mut hint = Hint::new(reader);
+    let mut hint = PrefetchHint::new(reader);
     records.take(EXPECTED_MAX).for_each(|record| *hint.next_key() = record);
     hint.give();
 }
 
 /// Collects the keys of records for a hint.
-pub(crate) struct Hint<'a> {
+pub(crate) struct PrefetchHint<'a> {
     reader: &'a dyn Reader,
     records: [KeyBuf; EXPECTED_MAX],
     len: usize,
 }
 
-impl<'a> Hint<'a> {
+impl<'a> PrefetchHint<'a> {
     pub(crate) fn new(reader: &'a dyn Reader) -> Self {
         Self { reader, records: [KeyBuf::EMPTY; EXPECTED_MAX], len: 0 }
     }

@@ -4,10 +4,10 @@
 use quorate_api::Kind;
 use quorate_engine::{Engine, EngineError, Patch, Reader};
 
-use super::{Elements, KeyLocation, Store};
+use super::{ElementCleanup, KeyLocation, Store};
 use crate::layout::record::{Head, Record, RecordSummary};
 use crate::layout::space::damaged;
-use crate::store::long_hash::Changed;
+use crate::store::long_hash::RecordChange;
 use crate::store::meter::records_in;
 
 /// A shorter string is simply rewritten, which costs no more than a patch.
@@ -67,7 +67,7 @@ impl Store {
         drop(old);
         self.digest.rename(from.meta.as_slice(), to.meta.as_slice());
         self.engine.rename(from.meta.as_slice(), to.meta.as_slice())?;
-        self.remove(from, &brief, Elements::Keep, head.revision)?;
+        self.remove(from, &brief, ElementCleanup::Keep, head.revision)?;
         self.make_space(to, replaced, &brief)?;
         self.patch(to, &before, head, &[])
     }
@@ -111,7 +111,7 @@ impl Store {
         self.meter().spend(records_in(len / 16))?;
         self.engine.patch(key, patches)?;
         let record = self.engine.get(key)?.ok_or_else(|| damaged("patched record"))?;
-        let hash = self.long_hashes.hash(key, &Changed { from, to, bytes }, &record);
+        let hash = self.long_hashes.hash(key, &RecordChange { from, to, bytes }, &record);
         self.digest.put_hashed(key, hash);
         Ok(())
     }

@@ -35,9 +35,9 @@ const PRIME64_5: u64 = 0x27D4_EB2F_1656_67C5;
 const PRIME_MX1: u64 = 0x1656_6791_9E37_79F9;
 
 /// The eight accumulators of XXH3. Each uses its own word of a stripe and its neighbour's word.
-type Words = [u64; 8];
+type Accumulators = [u64; 8];
 
-const START: Words =
+const START: Accumulators =
     [PRIME32_3, PRIME64_1, PRIME64_2, PRIME64_3, PRIME64_4, PRIME32_2, PRIME64_5, PRIME32_1];
 
 /// The specification's secret.
@@ -63,7 +63,7 @@ const END_AT: usize = 11;
 
 /// The words of the secret from `at` on.
 #[expect(clippy::indexing_slicing, reason = "at compile time, where a wrong index is an error")]
-const fn keys(at: usize) -> Words {
+const fn keys(at: usize) -> Accumulators {
     let mut words = [0; 8];
     let mut nth = 0;
     while nth < 8 {
@@ -79,7 +79,7 @@ const fn keys(at: usize) -> Words {
 
 /// The keys for each stripe of a block.
 #[expect(clippy::indexing_slicing, reason = "at compile time, where a wrong index is an error")]
-const STRIPE_KEYS: [Words; STRIPES_PER_BLOCK] = {
+const STRIPE_KEYS: [Accumulators; STRIPES_PER_BLOCK] = {
     let mut all = [[0; 8]; STRIPES_PER_BLOCK];
     let mut nth = 0;
     while nth < STRIPES_PER_BLOCK {
@@ -88,16 +88,16 @@ const STRIPE_KEYS: [Words; STRIPES_PER_BLOCK] = {
     }
     all
 };
-const STIR_KEYS: Words = keys(STIR_AT);
-const LAST_KEYS: Words = keys(LAST_AT);
-const END_KEYS: Words = keys(END_AT);
+const STIR_KEYS: Accumulators = keys(STIR_AT);
+const LAST_KEYS: Accumulators = keys(LAST_AT);
+const END_KEYS: Accumulators = keys(END_AT);
 
 fn word(bytes: &[u8; 8]) -> u64 {
     u64::from_le_bytes(*bytes)
 }
 
 /// Accumulates a stripe into `words`.
-fn take_in(words: &mut Words, stripe: &[u8; STRIPE_BYTES], keys: &Words) {
+fn take_in(words: &mut Accumulators, stripe: &[u8; STRIPE_BYTES], keys: &Accumulators) {
     let pairs = words.as_chunks_mut::<2>().0.iter_mut().zip(keys.as_chunks::<2>().0);
     let data = stripe.as_chunks::<8>().0.as_chunks::<2>().0;
     for (([one, other], [one_key, other_key]), [low, high]) in pairs.zip(data) {
@@ -109,13 +109,13 @@ fn take_in(words: &mut Words, stripe: &[u8; STRIPE_BYTES], keys: &Words) {
 }
 
 /// Accumulates the stripes of a whole or partial block.
-fn take_in_stripes(words: &mut Words, stripes: &[[u8; STRIPE_BYTES]]) {
+fn take_in_stripes(words: &mut Accumulators, stripes: &[[u8; STRIPE_BYTES]]) {
     for (stripe, keys) in stripes.iter().zip(&STRIPE_KEYS) {
         take_in(words, stripe, keys);
     }
 }
 
-fn sum_of(block: &[u8; BLOCK_BYTES]) -> Words {
+fn sum_of(block: &[u8; BLOCK_BYTES]) -> Accumulators {
     let mut sum = [0; 8];
     take_in_stripes(&mut sum, block.as_chunks().0);
     sum
@@ -125,7 +125,7 @@ fn sum_of(block: &[u8; BLOCK_BYTES]) -> Words {
 /// it is a plain loop over the words, which becomes a few vector instructions in every build;
 /// chained iterators do not.
 #[expect(clippy::indexing_slicing, reason = "three arrays of the same length")]
-fn stir(state: &mut Words, sum: &Words) {
+fn stir(state: &mut Accumulators, sum: &Accumulators) {
     for nth in 0..state.len() {
         let mixed = state[nth].wrapping_add(sum[nth]);
         state[nth] = (mixed ^ (mixed >> 47) ^ STIR_KEYS[nth]).wrapping_mul(PRIME32_1);
@@ -133,7 +133,7 @@ fn stir(state: &mut Words, sum: &Words) {
 }
 
 /// The hash of `bytes`; `sums` are those of its whole blocks.
-fn hash_of(sums: &[Words], bytes: &[u8]) -> u64 {
+fn hash_of(sums: &[Accumulators], bytes: &[u8]) -> u64 {
     let mut state = START;
     // As in XXH3, a full last block is not summed: at least one byte is left for the final stripes.
     let blocks = bytes.len().saturating_sub(1) / BLOCK_BYTES;
@@ -163,12 +163,12 @@ struct CachedSums {
     /// The revision of the value's record, which identifies the content.
     revision: u64,
     /// The sums of the value's complete blocks.
-    sums: Vec<Words>,
+    sums: Vec<Accumulators>,
 }
 
 /// A change to a record.
 #[derive(Clone, Debug)]
-pub(crate) struct Changed {
+pub(crate) struct RecordChange {
     /// The record's revision before the change.
     pub(crate) from: u64,
     /// The record's revision after the change.
@@ -179,14 +179,14 @@ pub(crate) struct Changed {
 
 /// The sums of values that were changed recently.
 #[derive(Debug, Default)]
-pub(crate) struct LongHashes {
+pub(crate) struct BlockSumCache {
     /// The cached values, in the order of their last changes.
     known: Vec<CachedSums>,
 }
 
-impl LongHashes {
+impl BlockSumCache {
     /// The hash of the record of `key`, which has `bytes` after the change.
-    pub(crate) fn hash(&mut self, key: &[u8], changed: &Changed, bytes: &[u8]) -> u64 {
+    pub(crate) fn hash(&mut self, key: &[u8], changed: &RecordChange, bytes: &[u8]) -> u64 {
         let known = self.known.iter().position(|known| *known.key == *key);
         let mut known = match known.map(|at| self.known.remove(at)) {
             Some(known) if known.revision == changed.from => known,
@@ -245,43 +245,43 @@ mod tests {
 
     #[test]
     fn a_value_that_changes_in_parts_keeps_the_right_hash() {
-        let mut hashes = LongHashes::default();
+        let mut hashes = BlockSumCache::default();
         let mut values = [noise(20_000, 1), noise(40_000, 2)];
         for step in 1..2_000_u64 {
-            let dice = usize::try_from(xxh3_64(&step.to_le_bytes()) >> 32).unwrap();
-            let value = &mut values[dice % 2];
+            let rng = usize::try_from(xxh3_64(&step.to_le_bytes()) >> 32).unwrap();
+            let value = &mut values[rng % 2];
             // Modify the end of the value as often as all other positions together.
-            let at = if dice % 4 < 2 { value.len() } else { dice % value.len() };
-            let new = noise(dice % 700 + 1, step);
+            let at = if rng % 4 < 2 { value.len() } else { rng % value.len() };
+            let new = noise(rng % 700 + 1, step);
             value.resize(value.len().max(at + new.len()), 0);
             value[at..at + new.len()].copy_from_slice(&new);
             value[..8].copy_from_slice(&step.to_le_bytes());
             let bytes = at..at + new.len();
             // Sometimes another command has changed the value in between.
-            let from = if dice % 50 == 0 { u64::MAX } else { hashes_revision(&hashes, dice % 2) };
-            let changed = Changed { from, to: step, bytes };
-            let hash = hashes.hash(&[u8::try_from(dice % 2).unwrap()], &changed, value);
+            let from = if rng % 50 == 0 { u64::MAX } else { hashes_revision(&hashes, rng % 2) };
+            let changed = RecordChange { from, to: step, bytes };
+            let hash = hashes.hash(&[u8::try_from(rng % 2).unwrap()], &changed, value);
             assert_eq!(hash, xxh3_64(value), "step {step}");
         }
     }
 
-    fn hashes_revision(hashes: &LongHashes, value: usize) -> u64 {
+    fn hashes_revision(hashes: &BlockSumCache, value: usize) -> u64 {
         let known = hashes.known.iter().find(|known| usize::from(known.key[0]) == value);
         known.map_or(0, |known| known.revision)
     }
 
     #[test]
     fn the_cache_of_block_sums_is_bounded() {
-        let mut hashes = LongHashes::default();
+        let mut hashes = BlockSumCache::default();
         let value = noise(100_000, 3);
         for key in 0..100_u8 {
-            hashes.hash(&[key], &Changed { from: 0, to: 1, bytes: 0..0 }, &value);
+            hashes.hash(&[key], &RecordChange { from: 0, to: 1, bytes: 0..0 }, &value);
         }
         assert_eq!(hashes.known.len(), VALUES_MAX);
         assert_eq!(*hashes.known[0].key, [68]);
         let long = vec![0; BLOCKS_MAX * BLOCK_BYTES / 2];
         for key in 0..2 {
-            hashes.hash(&[key], &Changed { from: 0, to: 1, bytes: 0..0 }, &long);
+            hashes.hash(&[key], &RecordChange { from: 0, to: 1, bytes: 0..0 }, &long);
         }
         assert_eq!(hashes.known.len(), 2);
     }

@@ -12,9 +12,9 @@ use std::ops::AddAssign;
 
 use quorate_api::command::Cost;
 use quorate_api::{Args, Spec};
-use quorate_engine::{Deferral, EngineError};
+use quorate_engine::{DeferReason, EngineError};
 
-pub(crate) use self::engine::Metered;
+pub(crate) use self::engine::MeteredEngine;
 use crate::layout::space;
 
 /// A record counts once more for each multiple of this size.
@@ -34,14 +34,14 @@ const BELIEVED_BYTES: usize = 8;
 
 /// Work, in records that were read or written. A large record counts as several.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Spent {
+pub struct WorkDone {
     /// The total work.
     pub records: u64,
     /// The part that is not in proportion to the size of the requests.
     pub excess: u64,
 }
 
-impl AddAssign for Spent {
+impl AddAssign for WorkDone {
     fn add_assign(&mut self, more: Self) {
         self.records += more.records;
         self.excess += more.excess;
@@ -58,7 +58,7 @@ pub(crate) struct Meter {
     excess_max: Cell<Option<u64>>,
     /// The cost class of the current command.
     cost: Cell<Cost>,
-    exceeded: Cell<Option<Deferral>>,
+    exceeded: Cell<Option<DeferReason>>,
 }
 
 impl Default for Meter {
@@ -90,18 +90,18 @@ pub(crate) fn records_in(bytes: usize) -> u64 {
 
 impl Meter {
     /// The work so far.
-    pub(crate) fn spent(&self) -> Spent {
-        Spent { records: self.records.get(), excess: self.excess.get() }
+    pub(crate) fn spent(&self) -> WorkDone {
+        WorkDone { records: self.records.get(), excess: self.excess.get() }
     }
 
     /// Returns the work so far, and resets the count. No limit may be in effect.
-    pub(crate) fn take(&self) -> Spent {
-        Spent { records: self.records.take(), excess: self.excess.take() }
+    pub(crate) fn take(&self) -> WorkDone {
+        WorkDone { records: self.records.take(), excess: self.excess.take() }
     }
 
     /// Counts work without checking the limit.
     #[inline]
-    pub(crate) fn add(&self, more: Spent) {
+    pub(crate) fn add(&self, more: WorkDone) {
         self.records.update(|records| records + more.records);
         self.excess.update(|excess| excess + more.excess);
     }
@@ -117,13 +117,13 @@ impl Meter {
         self.exceeded.set(None);
     }
 
-    pub(crate) fn exceeded(&self) -> Option<Deferral> {
+    pub(crate) fn exceeded(&self) -> Option<DeferReason> {
         self.exceeded.get()
     }
 
     /// Records that a limit was exceeded, and returns the error that aborts the current command.
     #[cold]
-    pub(crate) fn exceed(&self, limit: Deferral) -> EngineError {
+    pub(crate) fn exceed(&self, limit: DeferReason) -> EngineError {
         let first = self.exceeded.get().unwrap_or(limit);
         self.exceeded.set(Some(first));
         first.into()
@@ -149,7 +149,7 @@ impl Meter {
         let (cost, records) = (spec.cost(), self.records.get());
         if let Some(excess_max) = self.excess_max.get().filter(|_| cost != Cost::ByArguments) {
             let left = excess_max.checked_sub(self.excess.get());
-            let left = left.ok_or_else(|| self.exceed(Deferral::OverBudget))?;
+            let left = left.ok_or_else(|| self.exceed(DeferReason::OverBudget))?;
             self.records_max.set(records + share(cost, args) + left.min(COMMAND_EXCESS_MAX));
         }
         self.cost.set(cost);
@@ -177,7 +177,7 @@ impl Meter {
     pub(crate) fn spend(&self, records: u64) -> Result<(), EngineError> {
         let total = self.records.get() + records;
         if total > self.records_max.get() {
-            return Err(self.exceed(Deferral::OverBudget));
+            return Err(self.exceed(DeferReason::OverBudget));
         }
         self.records.set(total);
         Ok(())

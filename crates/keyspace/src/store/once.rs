@@ -32,7 +32,7 @@ const _: () = assert!((REPLY_BYTES_MAX as u64) < ONCE_BYTES_MAX);
 
 /// The counters of the idempotency table.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct OnceTable {
+pub(crate) struct DedupTable {
     /// The number of stored requests.
     records: u64,
     /// The total size of the requests' records, including their keys.
@@ -41,13 +41,13 @@ pub(crate) struct OnceTable {
     next: u64,
 }
 
-impl OnceTable {
+impl DedupTable {
     /// The bytes of the system record: three words.
     pub(crate) fn encode(&self) -> Vec<u8> {
         [self.records, self.bytes, self.next].map(u64::to_be_bytes).concat()
     }
 
-    /// The reverse of [`OnceTable::encode`].
+    /// The reverse of [`DedupTable::encode`].
     pub(crate) fn decode(bytes: &[u8]) -> Option<Self> {
         let mut decoder = Decoder::new(bytes);
         let (records, bytes, next) = (decoder.u64()?, decoder.u64()?, decoder.u64()?);
@@ -146,7 +146,7 @@ pub(crate) fn after(
 
 /// Returns the numbers of all remembered requests, the oldest first.
 pub(crate) fn numbers(store: &Store) -> std::ops::Range<u64> {
-    let OnceTable { records, next, .. } = *store.system.once.get();
+    let DedupTable { records, next, .. } = *store.system.once.get();
     next.saturating_sub(records)..next
 }
 
@@ -180,7 +180,7 @@ pub(crate) fn fit(store: &mut Store) -> Result<(), EngineError> {
     })
 }
 
-fn trim(store: &mut Store, is_too_large: impl Fn(&OnceTable) -> bool) -> Result<(), EngineError> {
+fn trim(store: &mut Store, is_too_large: impl Fn(&DedupTable) -> bool) -> Result<(), EngineError> {
     while is_too_large(store.system.once.get()) {
         let Some(oldest) = oldest(store)? else { return Err(damaged("idempotency order")) };
         forget(store, &oldest)?;
@@ -195,7 +195,7 @@ fn length(bytes: &[u8]) -> u64 {
 /// The oldest remembered request. Requests are numbered without gaps, and only the oldest is ever
 /// removed. Its key is therefore known, and no search is needed.
 fn oldest(store: &Store) -> Result<Option<RequestRecord>, EngineError> {
-    let OnceTable { records, next, .. } = *store.system.once.get();
+    let DedupTable { records, next, .. } = *store.system.once.get();
     if records == 0 {
         return Ok(None);
     }

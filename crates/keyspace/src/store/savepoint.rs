@@ -6,7 +6,7 @@ use quorate_api::KeyEvents;
 use super::Store;
 use super::changes::Mark;
 use super::digest::Digest;
-use super::long_hash::LongHashes;
+use super::long_hash::BlockSumCache;
 use super::system_records::SystemRecords;
 
 /// The store's in-memory state before an entry.
@@ -75,6 +75,6 @@ impl Store {
         self.set_key_events(saved.key_events);
         [self.flushed, self.freed, self.expired, self.puts] = saved.counts;
         self.changes.roll_back(saved.changes);
-        self.long_hashes = LongHashes::default();
+        self.long_hashes = BlockSumCache::default();
     }
 }

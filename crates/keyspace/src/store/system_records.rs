@@ -5,10 +5,10 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use quorate_api::acl::Users;
-use quorate_engine::{Engine, EngineError, Found};
+use quorate_engine::{Engine, EngineError, FoundValue};
 
 use super::eviction::Eviction;
-use super::once::OnceTable;
+use super::once::DedupTable;
 use super::users;
 use crate::layout::codec::Decoder;
 use crate::layout::database::Databases;
@@ -33,15 +33,15 @@ pub(crate) struct SystemRecords {
     /// The counters of the versioned keys, as they are stored: see [`super::Store::set_versioned`].
     pub(crate) versioned: versioned_state::State,
     /// The logical databases.
-    pub(crate) databases: Cached<Databases>,
+    pub(crate) databases: CachedRecord<Databases>,
     /// The progress of housekeeping.
-    pub(crate) housekeeping: Cached<Housekeeping>,
+    pub(crate) housekeeping: CachedRecord<Housekeeping>,
     /// The counters of the idempotency table.
-    pub(crate) once: Cached<OnceTable>,
+    pub(crate) once: CachedRecord<DedupTable>,
     /// All users, decoded from their records.
     pub(crate) users: Arc<Users>,
     /// In a shard: how far the shard has copied from the root group.
-    pub(crate) copied: system_space::Copied,
+    pub(crate) copied: system_space::CopyProgress,
     /// No state that shards copy from the root group has changed after this revision. The value is
     /// not stored, and may differ between members.
     pub(crate) shared_revision: u64,
@@ -53,7 +53,7 @@ impl SystemRecords {
     /// Loads the records; `fresh` says that the engine has none yet.
     pub(super) fn load(engine: &dyn Engine, fresh: bool) -> Result<Self, EngineError> {
         let bytes = |key: KeyBuf| -> Result<_, EngineError> {
-            Ok(engine.get(key.as_slice())?.map(Found::into_bytes))
+            Ok(engine.get(key.as_slice())?.map(FoundValue::into_bytes))
         };
         let limit = bytes(system_space::memory_limit_key())?;
         let limit = limit.map_or(Some(u64::MAX), |stored| Decoder::new(&stored).u64());
@@ -75,9 +75,9 @@ impl SystemRecords {
                 fresh,
                 Housekeeping::decode,
             )?,
-            once: cached(engine, &system_space::once_table_key(), fresh, OnceTable::decode)?,
+            once: cached(engine, &system_space::once_table_key(), fresh, DedupTable::decode)?,
             users: users::load(engine)?,
-            copied: system_space::Copied::load(engine)?,
+            copied: system_space::CopyProgress::load(engine)?,
             shared_revision: revision_after(engine.applied()),
             garbage: false,
         })
@@ -86,13 +86,13 @@ impl SystemRecords {
 
 /// A system record that is kept decoded and written once per entry.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Cached<T> {
+pub(crate) struct CachedRecord<T> {
     value: T,
     /// How often the value has changed since it was last written.
     pub(super) changes: u64,
 }
 
-impl<T> Cached<T> {
+impl<T> CachedRecord<T> {
     fn new(value: T, dirty: bool) -> Self {
         Self { value, changes: dirty.into() }
     }
@@ -124,13 +124,13 @@ fn cached<T: Default>(
     key: &KeyBuf,
     fresh: bool,
     decode: impl FnOnce(&[u8]) -> Option<T>,
-) -> Result<Cached<T>, EngineError> {
+) -> Result<CachedRecord<T>, EngineError> {
     match engine.get(key.as_slice())? {
         Some(bytes) if !fresh => {
             let value = decode(&bytes).ok_or_else(|| damaged("system record"))?;
-            Ok(Cached::new(value, false))
+            Ok(CachedRecord::new(value, false))
         }
-        None if fresh => Ok(Cached::new(T::default(), true)),
+        None if fresh => Ok(CachedRecord::new(T::default(), true)),
         _ => Err(EngineError::Damage("system records are incomplete".to_owned())),
     }
 }

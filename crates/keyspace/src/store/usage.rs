@@ -52,7 +52,7 @@ impl KeyHash {
 
 /// The table of access times and LFU counters from which eviction chooses its victims.
 #[derive(Debug)]
-pub struct Usage {
+pub struct AccessTable {
     cells: Box<[AtomicU64]>,
     /// True for LFU, false for LRU.
     counts: bool,
@@ -89,7 +89,7 @@ fn zeros(count: usize) -> Box<[AtomicU64]> {
     std::iter::repeat_with(AtomicU64::default).take(count).collect()
 }
 
-impl Usage {
+impl AccessTable {
     /// An empty table: for LFU if `counts` is true, otherwise for LRU.
     pub(crate) fn new(counts: bool) -> Self {
         Self::with(counts, CELLS_MIN)
@@ -249,7 +249,7 @@ impl Usage {
         self.counter_of(self.find(hash).unwrap_or(Cell { hash, used: COUNTER_NEW.into() }))
     }
 
-    /// The reads since the last call, for [`Usage::hear`] on other members.
+    /// The reads since the last call, for [`AccessTable::hear`] on other members.
     pub fn take_news(&self) -> Vec<u8> {
         let cells = self.news.iter().take(self.news_len.swap(0, Relaxed)).map(Cell::load);
         let encode = |cell: Cell| -> [u8; NEWS_BYTES] {

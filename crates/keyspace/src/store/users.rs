@@ -4,7 +4,7 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use quorate_api::acl::{AclVersion, Known, Role, Roles, User, Users};
+use quorate_api::acl::{AclVersion, Role, Roles, StoredUser, User, Users};
 use quorate_engine::{Engine, EngineError};
 
 use crate::layout::codec::Decoder;
@@ -28,9 +28,9 @@ pub(crate) fn load(engine: &dyn Engine) -> Result<Arc<Users>, EngineError> {
 }
 
 /// The user that `record` stores.
-pub(crate) fn decode(name: &[u8], record: &[u8]) -> Option<Known> {
+pub(crate) fn decode(name: &[u8], record: &[u8]) -> Option<StoredUser> {
     let mut decoder = Decoder::new(record);
-    Some(Known {
+    Some(StoredUser {
         name: Bytes::copy_from_slice(name),
         born: decoder.u64()?,
         acl_version: AclVersion(decoder.u64()?),

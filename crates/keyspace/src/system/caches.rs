@@ -13,7 +13,7 @@ use quorate_engine::EngineError;
 
 use crate::context::applying::WriteContext;
 use crate::context::reading::ReadContext;
-use crate::context::stop::{Outcome, Stop};
+use crate::context::stop::{EarlyExit, Outcome};
 use crate::generic;
 use crate::layout::system_space;
 use crate::store::Store;
@@ -69,7 +69,7 @@ fn prefixes_of(caches: &PrefixSet) -> Vec<Prefix> {
 }
 
 /// Parses pairs of database and prefix, starting at the argument `first`.
-fn parse(args: Args<'_>, first: usize) -> Result<Vec<Prefix>, Stop> {
+fn parse(args: Args<'_>, first: usize) -> Result<Vec<Prefix>, EarlyExit> {
     let mut prefixes = Vec::new();
     for at in (first..args.len()).step_by(2) {
         let db = generic::databases::parse(args.at(at))?;

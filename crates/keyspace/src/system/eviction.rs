@@ -12,7 +12,7 @@ use crate::context::number;
 use crate::context::stop::Outcome;
 use crate::generic;
 use crate::layout::system_space;
-use crate::store::Elements;
+use crate::store::ElementCleanup;
 use crate::store::event::Event;
 use crate::store::usage::KeyHash;
 use crate::types::string;
@@ -47,7 +47,12 @@ pub(crate) fn evict(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
         if revision > seen || (policy.is_volatile() && old.expire_ms().is_none()) {
             continue;
         }
-        on.store.remove(&place, &old, Elements::Drop, if buries { on.revision } else { 0 })?;
+        on.store.remove(
+            &place,
+            &old,
+            ElementCleanup::Drop,
+            if buries { on.revision } else { 0 },
+        )?;
         on.notify(&place, Event(Class::Evicted, "evicted"));
         evicted += 1;
     }

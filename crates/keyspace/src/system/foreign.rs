@@ -23,8 +23,8 @@ use quorate_api::prefix::KeyRange;
 use quorate_api::shards::KeySet;
 use quorate_engine::EngineError;
 
-use crate::layout::foreign::{Foreign, SplitCounts};
-use crate::layout::index_counts::Tally;
+use crate::layout::foreign::{ForeignRecords, SplitCounts};
+use crate::layout::index_counts::KeyCount;
 use crate::layout::key_set::{self, Coverage};
 use crate::layout::record::RecordSummary;
 use crate::layout::space::{self, KeyBuf};
@@ -52,11 +52,11 @@ pub(crate) fn count_keys(store: &mut Store, parts: &[KeySet]) {
 }
 
 /// Returns the keys of `set` in each database. What was not counted before is counted now.
-fn tallies_of(store: &Store, set: &KeySet) -> Result<Vec<Tally>, EngineError> {
+fn tallies_of(store: &Store, set: &KeySet) -> Result<Vec<KeyCount>, EngineError> {
     let databases = store.system.databases.get();
-    let sum = |split: Option<&SplitCounts>| -> Option<Vec<Tally>> {
+    let sum = |split: Option<&SplitCounts>| -> Option<Vec<KeyCount>> {
         let tally = |db| match key_set::coverage(set, db) {
-            Coverage::Empty => Some(Tally::default()),
+            Coverage::Empty => Some(KeyCount::default()),
             Coverage::Partial => split?.sum(set, db),
             Coverage::Full => Some(databases.whole(db)),
         };
@@ -91,12 +91,12 @@ pub(crate) fn keep_only(
     // Versioned keys without their counters are being removed, and can't come back.
     let has_versioned =
         if has_counters { !keeps_versioned } else { databases.has_foreign_versioned() };
-    let mut tallies = [Tally::default(); DATABASES as usize];
+    let mut tallies = [KeyCount::default(); DATABASES as usize];
     for ((db, foreign), own) in (0..DATABASES).zip(&mut tallies).zip(kept) {
         *foreign = databases.whole(db).minus(own);
         databases.row_mut(db).set_tally(own);
     }
-    let foreign = Foreign { own: keys.clone(), has_versioned, tallies, removal: None };
+    let foreign = ForeignRecords { own: keys.clone(), has_versioned, tallies, removal: None };
     databases.foreign = (!foreign.is_empty()).then(|| Box::new(foreign));
     databases.recount_caches();
     Ok(())
@@ -172,7 +172,7 @@ pub(crate) fn housekeep(
 /// The cursor wraps around, so no key is missed if the cursor comes from another database.
 fn remove_keys(
     store: &mut Store,
-    foreign: &Foreign,
+    foreign: &ForeignRecords,
     db: u8,
     budget: usize,
 ) -> Result<usize, EngineError> {

@@ -17,15 +17,15 @@ use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 
 use bytes::Bytes;
-use quorate_api::functions::{self, Library, OVERHEAD_BYTES, Policy};
+use quorate_api::functions::{self, Library, OVERHEAD_BYTES, RestorePolicy};
 use quorate_api::glob::Pattern;
 use quorate_api::limits::{FUNCTION_NAME_BYTES_MAX, LIBRARIES_BYTES_MAX};
 use quorate_api::{Args, CommandId, Reply, command};
-use quorate_engine::{EngineError, Found, Reader};
+use quorate_engine::{EngineError, FoundValue, Reader};
 
 use crate::context::applying::WriteContext;
 use crate::context::reading::ReadContext;
-use crate::context::stop::{Outcome, Stop};
+use crate::context::stop::{EarlyExit, Outcome};
 use crate::layout::codec::{Decoder, put_slice};
 use crate::layout::space::{KeyBuf, damaged};
 use crate::layout::system_space;
@@ -118,7 +118,7 @@ pub(crate) fn has_library(reader: &dyn Reader, name: &[u8]) -> Result<bool, Engi
 /// The code of a library that exists.
 pub(crate) fn code(reader: &dyn Reader, library: &[u8]) -> Result<Bytes, EngineError> {
     let found = reader.get(key(CODE, library).as_slice())?;
-    found.map(Found::into_bytes).ok_or_else(|| damaged("library"))
+    found.map(FoundValue::into_bytes).ok_or_else(|| damaged("library"))
 }
 
 /// The names and values of all records of a kind.
@@ -138,7 +138,7 @@ pub(crate) fn libraries(reader: &dyn Reader) -> Result<Vec<Bytes>, EngineError> 
 }
 
 /// A function in a listing.
-struct Listed<'a> {
+struct ListedFunction<'a> {
     name: &'a [u8],
     flags: &'a [u8],
     description: Option<&'a [u8]>,
@@ -146,12 +146,12 @@ struct Listed<'a> {
 
 /// The functions of a listing, one at a time, so that the work for each is counted before the next.
 /// A malformed function yields `None`.
-fn listed(listing: &[u8]) -> impl Iterator<Item = Option<Listed<'_>>> {
-    fn next<'a>(decoder: &mut Decoder<'a>) -> Option<Listed<'a>> {
+fn listed(listing: &[u8]) -> impl Iterator<Item = Option<ListedFunction<'_>>> {
+    fn next<'a>(decoder: &mut Decoder<'a>) -> Option<ListedFunction<'a>> {
         let name = decoder.slice().filter(|name| name.len() <= FUNCTION_NAME_BYTES_MAX)?;
         let flags = decoder.slice()?;
         let description = if decoder.u8()? == 0 { None } else { Some(decoder.slice()?) };
-        Some(Listed { name, flags, description })
+        Some(ListedFunction { name, flags, description })
     }
     let mut decoder = Decoder::new(listing);
     std::iter::from_fn(move || (!decoder.is_empty()).then(|| next(&mut decoder)))
@@ -165,7 +165,7 @@ fn split_listing(record: &[u8]) -> Result<(u64, &[u8]), EngineError> {
 
 /// The command that stores `libraries`.
 #[must_use]
-pub fn put_command(policy: Policy, libraries: &[Library]) -> Vec<Bytes> {
+pub fn put_command(policy: RestorePolicy, libraries: &[Library]) -> Vec<Bytes> {
     let mut words = vec![command::spec(CommandId::FunctionPut).name.into(), policy.word().into()];
     for Library { name, sha, code, functions } in libraries {
         let mut listing = Vec::new();
@@ -181,17 +181,17 @@ pub fn put_command(policy: Policy, libraries: &[Library]) -> Vec<Bytes> {
 }
 
 /// A library in FUNCTION.PUT.
-struct Added<'a> {
+struct NewLibrary<'a> {
     name: &'a [u8],
     sha: &'a [u8],
     code: &'a [u8],
     listing: &'a [u8],
 }
 
-fn added(args: Args<'_>) -> impl Iterator<Item = Added<'_>> {
+fn added(args: Args<'_>) -> impl Iterator<Item = NewLibrary<'_>> {
     (2..args.len()).step_by(LIBRARY_ARGS).map(move |at| {
         let [name, sha, code, listing] = [0, 1, 2, 3].map(|nth| args.at(at + nth));
-        Added { name, sha, code, listing }
+        NewLibrary { name, sha, code, listing }
     })
 }
 
@@ -200,18 +200,22 @@ fn exists(library: &[u8]) -> Reply {
 }
 
 /// Refuses the libraries of `args` unless all of them can be stored. Returns the size of each.
-fn check(reader: &dyn Reader, policy: Policy, args: Args<'_>) -> Result<Vec<u64>, Stop> {
-    let mut bytes = if policy == Policy::Flush { 0 } else { counts(reader)?.bytes };
+fn check(
+    reader: &dyn Reader,
+    policy: RestorePolicy,
+    args: Args<'_>,
+) -> Result<Vec<u64>, EarlyExit> {
+    let mut bytes = if policy == RestorePolicy::Flush { 0 } else { counts(reader)?.bytes };
     let mut names = BTreeSet::new();
-    for Added { name, sha, .. } in added(args) {
+    for NewLibrary { name, sha, .. } in added(args) {
         if name.len() > FUNCTION_NAME_BYTES_MAX || sha.len() != SHA_DIGITS {
             return Err(Reply::syntax().into());
         }
         let before = reader.get(key(LISTING, name).as_slice())?;
         match (before, policy) {
             _ if !names.insert(name) => return Err(exists(name).into()),
-            (Some(_), Policy::Append) => return Err(exists(name).into()),
-            (Some(record), Policy::Replace) => bytes -= split_listing(&record)?.0,
+            (Some(_), RestorePolicy::Append) => return Err(exists(name).into()),
+            (Some(record), RestorePolicy::Replace) => bytes -= split_listing(&record)?.0,
             _ => {}
         }
     }
@@ -219,8 +223,9 @@ fn check(reader: &dyn Reader, policy: Policy, args: Args<'_>) -> Result<Vec<u64>
     for library in added(args) {
         let mut size = OVERHEAD_BYTES + library.code.len();
         for one in listed(library.listing) {
-            let Listed { name, description, .. } = one.ok_or_else(Reply::syntax)?;
-            let stays = |old: Function| policy != Policy::Flush && !names.contains(&*old.library);
+            let ListedFunction { name, description, .. } = one.ok_or_else(Reply::syntax)?;
+            let stays =
+                |old: Function| policy != RestorePolicy::Flush && !names.contains(&*old.library);
             if function(reader, name)?.is_some_and(stays)
                 || !taken.insert(name.to_ascii_lowercase())
             {
@@ -240,9 +245,10 @@ fn check(reader: &dyn Reader, policy: Policy, args: Args<'_>) -> Result<Vec<u64>
 /// `FUNCTION.PUT policy [name sha1 code listing] ...`: stores all these libraries, or none.
 pub(crate) fn put(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
     let is_whole = (args.len() - 2).is_multiple_of(LIBRARY_ARGS);
-    let policy = Policy::from_word(args.at(1)).filter(|_| is_whole).ok_or_else(Reply::syntax)?;
+    let policy =
+        RestorePolicy::from_word(args.at(1)).filter(|_| is_whole).ok_or_else(Reply::syntax)?;
     let sizes = check(on.store.engine(), policy, args)?;
-    if policy == Policy::Flush {
+    if policy == RestorePolicy::Flush {
         flush(on)?;
     }
     let mut counts = counts(on.store.engine())?;
@@ -251,7 +257,7 @@ pub(crate) fn put(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
     for library in added(args) {
         remove(on.store, library.name, &mut counts)?;
     }
-    for (Added { name, sha, code, listing }, bytes) in added(args).zip(sizes) {
+    for (NewLibrary { name, sha, code, listing }, bytes) in added(args).zip(sizes) {
         for function in listed(listing).flatten() {
             let mut record = sha.to_vec();
             for text in [function.name, function.flags, name] {
@@ -272,7 +278,8 @@ pub(crate) fn put(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
 /// Removes a library with its functions; false if there is none.
 fn remove(store: &mut Store, library: &[u8], counts: &mut Counts) -> Result<bool, EngineError> {
     let listing_key = key(LISTING, library);
-    let Some(record) = store.engine().get(listing_key.as_slice())?.map(Found::into_bytes) else {
+    let Some(record) = store.engine().get(listing_key.as_slice())?.map(FoundValue::into_bytes)
+    else {
         return Ok(false);
     };
     let (bytes, listing) = split_listing(&record)?;
@@ -322,8 +329,9 @@ pub(crate) fn list(on: &ReadContext<'_>, args: Args<'_>) -> Outcome {
         if !on.matches(&pattern, &name.to_ascii_lowercase())? {
             continue;
         }
-        let describe = |function: Option<Listed<'_>>| {
-            let Listed { name, flags, description } = function.ok_or_else(|| damaged("library"))?;
+        let describe = |function: Option<ListedFunction<'_>>| {
+            let ListedFunction { name, flags, description } =
+                function.ok_or_else(|| damaged("library"))?;
             on.budgeted.spend_bytes(1, 0)?;
             on.budgeted.keep(LISTED_BYTES)?;
             let flags = flags.split(|byte| *byte == b',').filter(|flag| !flag.is_empty());

@@ -25,7 +25,7 @@ const TOMBSTONE_WINDOW_MS: u64 = 15 * 60 * 1000;
 
 /// The result of one round of housekeeping.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Housekept {
+pub struct CleanupResult {
     /// Expired keys and fields of hashes that were removed, and entries of the expiry index without
     /// a key.
     pub expired: usize,
@@ -192,7 +192,7 @@ pub(crate) fn run(
     revision: u64,
     expire_max: usize,
     clear_max: usize,
-) -> Result<Housekept, EngineError> {
+) -> Result<CleanupResult, EngineError> {
     let clock_ms = store.system.databases.get().expiry_clock(now_ms);
     let expired = expire(store, clock_ms, expire_max)?;
     let fields = expiry::remove_due(store, clock_ms, revision, expire_max.saturating_sub(expired))?;
@@ -202,7 +202,7 @@ pub(crate) fn run(
     let cleared = cleared + foreign::housekeep(store, revision, clear_max.saturating_sub(cleared))?;
     let forgotten = once::evict(store, now_ms, ONCE_EVICTED_MAX)?;
     sweep(store, now_ms, revision)?;
-    Ok(Housekept { expired: expired + fields, cleared, forgotten, more: due(store, now_ms)? })
+    Ok(CleanupResult { expired: expired + fields, cleared, forgotten, more: due(store, now_ms)? })
 }
 
 /// The earliest time at which a key or a field expires.

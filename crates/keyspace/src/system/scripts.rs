@@ -19,7 +19,7 @@
 
 use bytes::Bytes;
 use quorate_api::{Args, Reply};
-use quorate_engine::{EngineError, Found, Reader};
+use quorate_engine::{EngineError, FoundValue, Reader};
 
 use crate::context::applying::WriteContext;
 use crate::context::reading::ReadContext;
@@ -124,7 +124,9 @@ struct StoredScript {
 }
 
 fn kept(reader: &dyn Reader, key: &KeyBuf) -> Result<Option<StoredScript>, EngineError> {
-    let Some(stored) = reader.get(key.as_slice())?.map(Found::into_bytes) else { return Ok(None) };
+    let Some(stored) = reader.get(key.as_slice())?.map(FoundValue::into_bytes) else {
+        return Ok(None);
+    };
     let mut decoder = Decoder::new(&stored);
     let head = decoder.u8().zip(decoder.u64());
     let (origin, number) = head.ok_or_else(|| damaged("script"))?;

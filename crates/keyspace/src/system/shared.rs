@@ -31,7 +31,7 @@ use crate::context::reading::ReadContext;
 use crate::context::stop::Outcome;
 use crate::layout::codec::{Decoder, put_slice};
 use crate::layout::space::{KeyBuf, damaged};
-use crate::layout::system_space::{self, Copied};
+use crate::layout::system_space::{self, CopyProgress};
 use crate::store::eviction::Eviction;
 use crate::store::{Store, users};
 use crate::system::caches;
@@ -75,7 +75,7 @@ pub(crate) fn changing<'a, 'b>(on: &'a mut WriteContext<'b>) -> &'a mut WriteCon
 
 /// SHARED.LIST, in a shard.
 pub(crate) fn list(on: &ReadContext<'_>) -> Outcome {
-    let mut out = Copied::load(on.reader)?.copies.to_be_bytes().to_vec();
+    let mut out = CopyProgress::load(on.reader)?.copies.to_be_bytes().to_vec();
     visit(on.reader, |key, value| {
         put_slice(&mut out, key);
         out.extend_from_slice(&xxh3_64(value).to_be_bytes());
@@ -118,14 +118,14 @@ pub(crate) fn diff(on: &ReadContext<'_>, args: Args<'_>) -> Outcome {
     Ok(Reply::Bulk([head.as_flattened(), &[is_whole.into()], &changes].concat().into()))
 }
 
-struct Difference<'a> {
+struct StateDiff<'a> {
     copies: u64,
     revision: u64,
     is_whole: bool,
     changes: Vec<(&'a [u8], Option<&'a [u8]>)>,
 }
 
-impl<'a> Difference<'a> {
+impl<'a> StateDiff<'a> {
     fn parse(bytes: &'a [u8]) -> Option<Self> {
         let (mut bytes, mut changes, prefixes) = (Decoder::new(bytes), Vec::new(), prefixes());
         let (copies, revision, is_whole) = (bytes.u64()?, bytes.u64()?, bytes.u8()? == 1);
@@ -141,8 +141,8 @@ impl<'a> Difference<'a> {
 /// SHARED.COPY difference, in a shard. Returns the root group's revision up to which the shard has
 /// copied every change.
 pub(crate) fn copy(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
-    let Difference { copies, revision, is_whole, changes } =
-        Difference::parse(args.at(1)).ok_or_else(Reply::syntax)?;
+    let StateDiff { copies, revision, is_whole, changes } =
+        StateDiff::parse(args.at(1)).ok_or_else(Reply::syntax)?;
     // A shard raises its format after the root group. Until then, a member may run a version that
     // rejects the entire difference, and all members must do the same.
     if on.store.format() < command::spec(CommandId::CacheAdd).format
@@ -174,7 +174,7 @@ pub(crate) fn copy(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
         Arc::make_mut(&mut on.store.system.users).set_roles(roles);
     }
     let whole = if is_whole { revision } else { before.whole };
-    let copied = Copied { copies: copies + 1, begun: revision, whole };
+    let copied = CopyProgress { copies: copies + 1, begun: revision, whole };
     on.store.put_copy(system_space::copied_key().as_slice(), copied.encode().as_flattened())?;
     on.store.system.copied = copied;
     Ok(Reply::Int(whole.cast_signed()))

@@ -17,11 +17,11 @@ mod tests;
 use std::ops::ControlFlow;
 
 use quorate_api::{Args, CommandId as Id, Kind, Reply, command};
-use quorate_engine::{EngineError, Found};
+use quorate_engine::{EngineError, FoundValue};
 
 use crate::context::applying::WriteContext;
 use crate::context::number;
-use crate::context::stop::{Outcome, Stop};
+use crate::context::stop::{EarlyExit, Outcome};
 use crate::generic::databases;
 use crate::layout::codec::Decoder;
 use crate::layout::record::{Head, Record};
@@ -72,7 +72,7 @@ impl Progress {
     }
 }
 
-fn number_at(args: Args<'_>, at: usize) -> Result<u64, Stop> {
+fn number_at(args: Args<'_>, at: usize) -> Result<u64, EarlyExit> {
     Ok(number::parse_u64(args.at(at)).ok_or_else(Reply::not_an_integer)?)
 }
 
@@ -83,7 +83,7 @@ pub(crate) fn object_of(id: Id, args: Args<'_>) -> Option<u64> {
 }
 
 /// The database of STAGE.PUBLISH's destination.
-pub(crate) fn database_of(args: Args<'_>) -> Result<u8, Stop> {
+pub(crate) fn database_of(args: Args<'_>) -> Result<u8, EarlyExit> {
     databases::parse(args.at(DATABASE))
 }
 
@@ -118,7 +118,7 @@ pub(crate) fn publish(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
     let (object, pieces) = (number_at(args, OBJECT)?, number_at(args, PIECES)?);
     let place = on.store.place(database_of(args)?, args.at(DESTINATION));
     let record = Some(args.at(RECORD)).filter(|bytes| !bytes.is_empty());
-    let record = record.map(|bytes| Record::decode(Found::Small(bytes))).transpose();
+    let record = record.map(|bytes| Record::decode(FoundValue::Small(bytes))).transpose();
     let record = record.map_err(|_| Reply::syntax())?;
     let is_complete = Progress::load(on.store, object)?.is_some_and(|it| it.pieces == pieces);
     let found = versions(on.store, on.db, on.now_ms, args.iter_from(SOURCES))?;

@@ -13,7 +13,7 @@ use quorate_api::{Args, CommandId as Id, Reply};
 use crate::context::applying::WriteContext;
 use crate::context::number;
 use crate::context::reading::ReadContext;
-use crate::context::stop::{Outcome, Stop};
+use crate::context::stop::{EarlyExit, Outcome};
 
 /// The number of bits in the longest string that Redis allows. Larger offsets get Redis's error
 /// text. Quorate's own limit on the length is checked when a string grows.
@@ -41,12 +41,12 @@ pub(crate) fn read(on: &ReadContext<'_>, id: Id, args: Args<'_>) -> Option<Outco
 }
 
 /// The offset of a bit.
-fn offset(text: &[u8]) -> Result<u64, Stop> {
+fn offset(text: &[u8]) -> Result<u64, EarlyExit> {
     in_range(number::parse(text))
 }
 
 /// `number` as a bit offset, or Redis's error if it is missing or out of range.
-fn in_range(number: Option<i64>) -> Result<u64, Stop> {
+fn in_range(number: Option<i64>) -> Result<u64, EarlyExit> {
     let offset = number.and_then(|number| u64::try_from(number).ok());
     let refusal = || Reply::err("bit offset is not an integer or out of range").into();
     offset.filter(|offset| *offset < OFFSETS).ok_or_else(refusal)

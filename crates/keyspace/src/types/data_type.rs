@@ -10,45 +10,46 @@ use super::restoring::{Elements, Target};
 use super::{hash, json, list, set, sorted_set, stream, string};
 use crate::context::applying::WriteContext;
 use crate::context::reading::ReadContext;
-use crate::context::stop::{Outcome, Stop};
+use crate::context::stop::{EarlyExit, Outcome};
 use crate::layout::record::Record;
 
 /// A result whose only possible error is an engine failure.
-pub(crate) type Read<T> = Result<T, EngineError>;
+pub(crate) type ReadResult<T> = Result<T, EngineError>;
 /// The record tags under one object ID, each with the approximate number of records that have the
 /// tag.
 pub(crate) type Tags = Vec<(u8, u64)>;
 
-type FamilyRead = fn(&ReadContext<'_>, CommandId, Args<'_>) -> Option<Outcome>;
+type ReadHandler = fn(&ReadContext<'_>, CommandId, Args<'_>) -> Option<Outcome>;
 
 /// The operations of one data type. No field has a default, so a new type can't be forgotten by a
 /// generic command.
 pub(crate) struct DataType {
     /// Runs the read commands of this type, including [`Kind::length_command`]. `None` if a value's
     /// length is simply the length of its payload.
-    pub(crate) read: Option<FamilyRead>,
+    pub(crate) read: Option<ReadHandler>,
     /// Returns the reply of OBJECT ENCODING.
     pub(crate) encoding: fn(&Record<'_>) -> &'static str,
     /// Returns the auxiliary records that a large value with this object ID has in addition to its
     /// elements.
-    pub(crate) records_beside: fn(&dyn Reader, &Record<'_>, u64) -> Read<Tags>,
+    pub(crate) records_beside: fn(&dyn Reader, &Record<'_>, u64) -> ReadResult<Tags>,
     /// Builds the reply of KV.CONTENT, from which DUMP is made. A new type should reply in the same
     /// form as a stream.
     pub(crate) content: fn(&ReadContext<'_>, &Record<'_>) -> Outcome,
     pub(crate) rdb: rdb::Kind,
     /// The number of elements that the value has in an RDB file; `None` if its outline is known
     /// only after reading its pieces.
-    pub(crate) rdb_elements: fn(&dyn Reader, &Record<'_>) -> Read<Option<u64>>,
+    pub(crate) rdb_elements: fn(&dyn Reader, &Record<'_>) -> ReadResult<Option<u64>>,
     /// The next piece, which may be empty; `None` after the last.
-    pub(crate) next_piece: fn(&mut Cursor, &dyn Reader, &Record<'_>) -> Read<Option<Piece>>,
+    pub(crate) next_piece: fn(&mut Cursor, &dyn Reader, &Record<'_>) -> ReadResult<Option<Piece>>,
     /// After the last piece: the next part of a consumer group.
     pub(crate) next_group_part:
-        fn(&mut Cursor, &dyn Reader, &Record<'_>) -> Read<Option<GroupPart>>,
+        fn(&mut Cursor, &dyn Reader, &Record<'_>) -> ReadResult<Option<GroupPart>>,
     /// True if a client may restore these elements. `restore` detects other errors before it
     /// writes.
     pub(crate) are_valid: fn(Elements<'_>) -> bool,
     /// Writes the elements and the deadline of a value.
-    pub(crate) restore: fn(&mut WriteContext<'_>, Target<'_>, Elements<'_>) -> Result<(), Stop>,
+    pub(crate) restore:
+        fn(&mut WriteContext<'_>, Target<'_>, Elements<'_>) -> Result<(), EarlyExit>,
 }
 
 impl DataType {

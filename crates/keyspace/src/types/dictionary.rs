@@ -16,12 +16,12 @@ use std::ops::ControlFlow;
 
 use bytes::Bytes;
 use quorate_api::Reply;
-use quorate_engine::{EngineError, Found, Reader};
+use quorate_engine::{EngineError, FoundValue, Reader};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::packed;
 use crate::layout::codec::Decoder;
-use crate::layout::copies::Copies;
+use crate::layout::copies::CopyArena;
 use crate::layout::record::Record;
 use crate::layout::space::{self, KeyBuf, damaged};
 
@@ -30,7 +30,7 @@ const BY_NAME: u8 = 0;
 
 /// The metadata of a large collection, which stores each element in a separate record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Spread {
+pub(crate) struct LargeMeta {
     /// The object ID of the element records.
     pub(crate) object: u64,
     /// The number of elements.
@@ -41,7 +41,7 @@ pub(crate) struct Spread {
     pub(crate) top_level: u8,
 }
 
-impl Spread {
+impl LargeMeta {
     /// Encodes the payload of the key's record.
     pub(crate) fn encode(&self) -> KeyBuf {
         let mut payload = KeyBuf::EMPTY;
@@ -55,7 +55,7 @@ impl Spread {
         payload
     }
 
-    /// The reverse of [`Spread::encode`].
+    /// The reverse of [`LargeMeta::encode`].
     pub(crate) fn decode(payload: &[u8]) -> Result<Self, EngineError> {
         let mut decoder = Decoder::new(payload);
         let decoded = (|| {
@@ -125,7 +125,7 @@ pub(crate) fn hash(name: &[u8]) -> u32 {
 }
 
 /// Receives elements, each with its name and value; `Break` ends the visit.
-pub(crate) type Visitor<'a> = &'a mut dyn FnMut(&[u8], &Found<'_>) -> ControlFlow<()>;
+pub(crate) type Visitor<'a> = &'a mut dyn FnMut(&[u8], &FoundValue<'_>) -> ControlFlow<()>;
 
 pub(crate) struct Dictionary<'a> {
     reader: &'a dyn Reader,
@@ -142,7 +142,7 @@ pub(crate) enum Form<'a> {
         count: u64,
     },
     /// Each element is stored in a separate record.
-    Spread(Spread),
+    Spread(LargeMeta),
 }
 
 impl<'a> Dictionary<'a> {
@@ -150,7 +150,7 @@ impl<'a> Dictionary<'a> {
     pub(crate) fn of(reader: &'a dyn Reader, record: &'a Record<'_>) -> Result<Self, EngineError> {
         let bytes = record.payload();
         let form = if record.head().is_spread {
-            Form::Spread(Spread::decode(bytes)?)
+            Form::Spread(LargeMeta::decode(bytes)?)
         } else {
             Form::Packed { bytes, count: packed::count(bytes)? as u64 }
         };
@@ -169,10 +169,10 @@ impl<'a> Dictionary<'a> {
     }
 
     /// The value of the element called `name`.
-    pub(crate) fn get(&self, name: &[u8]) -> Result<Option<Found<'a>>, EngineError> {
+    pub(crate) fn get(&self, name: &[u8]) -> Result<Option<FoundValue<'a>>, EngineError> {
         match &self.form {
             Form::Packed { bytes, .. } => {
-                Ok(packed::find(bytes, name).map(|element| Found::Small(element.value)))
+                Ok(packed::find(bytes, name).map(|element| FoundValue::Small(element.value)))
             }
             Form::Spread(spread) => self.reader.get(spread.key(name).as_slice()),
         }
@@ -183,7 +183,7 @@ impl<'a> Dictionary<'a> {
         match &self.form {
             Form::Packed { bytes, .. } => {
                 for element in packed::elements(bytes) {
-                    if visitor(element.name, &Found::Small(element.value)).is_break() {
+                    if visitor(element.name, &FoundValue::Small(element.value)).is_break() {
                         break;
                     }
                 }
@@ -200,7 +200,7 @@ impl<'a> Dictionary<'a> {
         &self,
         cursor: u64,
         count: usize,
-        take: &mut dyn FnMut(&[u8], &Found<'_>),
+        take: &mut dyn FnMut(&[u8], &FoundValue<'_>),
     ) -> Result<u64, EngineError> {
         let Form::Spread(spread) = &self.form else {
             // A packed collection is returned all at once. A cursor into it would become invalid if
@@ -232,7 +232,7 @@ impl<'a> Dictionary<'a> {
 }
 
 /// An element's value as a reply. A small one is copied, as in [`Record::reply`].
-pub(crate) fn reply(value: &Found<'_>, copies: &Copies) -> Reply {
+pub(crate) fn reply(value: &FoundValue<'_>, copies: &CopyArena) -> Reply {
     copies.count_element(value.len());
     Reply::Bulk(copies.keep(value))
 }

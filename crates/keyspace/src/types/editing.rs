@@ -2,13 +2,13 @@
 //! changes its elements, and closes it, which writes the key's record once.
 
 use quorate_api::{CommandId, Kind};
-use quorate_engine::{EngineError, Found};
+use quorate_engine::{EngineError, FoundValue};
 
-use super::dictionary::{self, Dictionary, Spread};
-use super::gathered::Gathered;
+use super::dictionary::{self, Dictionary, LargeMeta};
+use super::gathered::MemberBuffer;
 use super::packed;
 use crate::context::applying::WriteContext;
-use crate::context::stop::Stop;
+use crate::context::stop::EarlyExit;
 use crate::layout::record::{Encoding, Head, RecordSummary};
 use crate::store::KeyLocation;
 use crate::store::event::Event;
@@ -26,7 +26,7 @@ fn compact_elements_max(head: &Head) -> u64 {
     }
 }
 
-pub(crate) struct Editing<'k> {
+pub(crate) struct Editor<'k> {
     place: KeyLocation<'k>,
     old: Option<RecordSummary>,
     head: Head,
@@ -40,19 +40,23 @@ pub(crate) struct Editing<'k> {
 /// How the collection's elements are stored.
 pub(super) enum Form {
     Packed { bytes: Vec<u8>, count: usize },
-    Spread(Spread),
+    Spread(LargeMeta),
 }
 
-impl<'k> Editing<'k> {
+impl<'k> Editor<'k> {
     /// Opens the collection at `key`. A missing key gives an empty collection, and a key of another
     /// type gives the WRONGTYPE error.
-    pub(crate) fn open(on: &mut WriteContext<'_>, key: &'k [u8], kind: Kind) -> Result<Self, Stop> {
+    pub(crate) fn open(
+        on: &mut WriteContext<'_>,
+        key: &'k [u8],
+        kind: Kind,
+    ) -> Result<Self, EarlyExit> {
         let place = on.place(key);
         let mut bytes = on.store.take_elements();
         let found = on.find_collection(&place, kind, |record| {
             let payload = record.payload();
             if record.head().is_spread {
-                return Spread::decode(payload).map(Form::Spread);
+                return LargeMeta::decode(payload).map(Form::Spread);
             }
             bytes.extend_from_slice(payload);
             Ok(Form::Packed { count: packed::count(payload)?, bytes: std::mem::take(&mut bytes) })
@@ -105,7 +109,7 @@ impl<'k> Editing<'k> {
 
     /// Returns the object ID and the number of elements, if the elements are stored in separate
     /// records.
-    pub(crate) fn spread(&self) -> Option<Spread> {
+    pub(crate) fn spread(&self) -> Option<LargeMeta> {
         match &self.form {
             Form::Packed { .. } => None,
             Form::Spread(spread) => Some(*spread),
@@ -164,10 +168,10 @@ impl<'k> Editing<'k> {
         &'a self,
         on: &'a WriteContext<'_>,
         name: &[u8],
-    ) -> Result<Option<Found<'a>>, EngineError> {
+    ) -> Result<Option<FoundValue<'a>>, EngineError> {
         match &self.form {
             Form::Packed { bytes, .. } => {
-                Ok(packed::find(bytes, name).map(|element| Found::Small(element.value)))
+                Ok(packed::find(bytes, name).map(|element| FoundValue::Small(element.value)))
             }
             Form::Spread(spread) => on.store.engine().get(spread.key(name).as_slice()),
         }
@@ -258,7 +262,7 @@ impl<'k> Editing<'k> {
     pub(crate) fn fill<V: AsRef<[u8]>>(
         &mut self,
         on: &mut WriteContext<'_>,
-        members: &mut Gathered,
+        members: &mut MemberBuffer,
         value: impl Fn(f64) -> V,
     ) -> Result<(), EngineError> {
         let weights =
@@ -339,14 +343,17 @@ impl<'k> Editing<'k> {
     }
 
     /// Moves the elements to separate records, unless they are already stored that way.
-    pub(crate) fn make_spread(&mut self, on: &mut WriteContext<'_>) -> Result<Spread, EngineError> {
+    pub(crate) fn make_spread(
+        &mut self,
+        on: &mut WriteContext<'_>,
+    ) -> Result<LargeMeta, EngineError> {
         let (bytes, count) = match &self.form {
             Form::Packed { bytes, count } => (bytes, *count as u64),
             Form::Spread(spread) => return Ok(*spread),
         };
         // One command never creates two large collections, so its revision is a unique id for this
         // one.
-        let spread = Spread { object: on.revision, count, fences: 0, top_level: 0 };
+        let spread = LargeMeta { object: on.revision, count, fences: 0, top_level: 0 };
         for element in packed::elements(bytes) {
             on.store.put_copy(spread.key(element.name).as_slice(), element.value)?;
         }

@@ -10,9 +10,9 @@ use super::dictionary;
 use super::sorted_set::score;
 use crate::context::applying::WriteContext;
 use crate::context::reading::ReadContext;
-use crate::context::stop::Stop;
+use crate::context::stop::EarlyExit;
 
-pub(crate) struct Gathered {
+pub(crate) struct MemberBuffer {
     names: Vec<u8>,
     members: Vec<Member>,
     bytes_max: usize,
@@ -46,27 +46,28 @@ pub(crate) fn too_large() -> Reply {
 
 impl WriteContext<'_> {
     /// Creates an empty collector for the members of a result.
-    pub(crate) fn gather(&self) -> Gathered {
-        Gathered::within(self.store.gathered_bytes_max)
+    pub(crate) fn gather(&self) -> MemberBuffer {
+        MemberBuffer::within(self.store.gathered_bytes_max)
     }
 }
 
 impl ReadContext<'_> {
     /// Creates an empty collector for the members of a result. It gets only part of the reply's
     /// budget, because the reply needs more memory than the members from which it is built.
-    pub(crate) fn gather(&self) -> Gathered {
-        Gathered::within(self.budgeted.reply_bytes() / 3)
+    pub(crate) fn gather(&self) -> MemberBuffer {
+        MemberBuffer::within(self.budgeted.reply_bytes() / 3)
     }
 }
 
-impl Gathered {
-    /// An empty result. Members beyond `bytes_max` are dropped, and then [`Gathered::whole`] fails.
+impl MemberBuffer {
+    /// An empty result. Members beyond `bytes_max` are dropped, and then [`MemberBuffer::whole`]
+    /// fails.
     pub(crate) fn within(bytes_max: usize) -> Self {
         Self { names: Vec::new(), members: Vec::new(), bytes_max, is_over: false, different: 0 }
     }
 
     /// Returns the result, or the OOM error if any member was dropped.
-    pub(crate) fn whole(self) -> Result<Self, Stop> {
+    pub(crate) fn whole(self) -> Result<Self, EarlyExit> {
         if self.is_over { Err(too_large().into()) } else { Ok(self) }
     }
 
@@ -156,7 +157,7 @@ mod tests {
             .map(str::to_owned)
             .chain((0..97).map(|n| n.to_string()))
             .collect();
-        let mut members = Gathered::within(3 * names.len() * (size_of::<Member>() + 2));
+        let mut members = MemberBuffer::within(3 * names.len() * (size_of::<Member>() + 2));
         for _ in 0..50 {
             names.iter().for_each(|name| members.push(name.as_bytes(), 1.0));
             members.end_set(|one, other| one + other);
@@ -168,7 +169,7 @@ mod tests {
 
     #[test]
     fn a_result_that_has_dropped_members_always_fails() {
-        let mut members = Gathered::within(10 * size_of::<Member>());
+        let mut members = MemberBuffer::within(10 * size_of::<Member>());
         (0..20).for_each(|_| members.push(b"same", 0.0));
         members.unite(|first, _| first);
         members.push(b"other", 0.0);

@@ -17,7 +17,7 @@ use quorate_api::{Args, CommandId as Id, ErrorCode, Reply};
 
 use crate::context::applying::WriteContext;
 use crate::context::reading::ReadContext;
-use crate::context::stop::{Outcome, Stop};
+use crate::context::stop::{EarlyExit, Outcome};
 use crate::layout::record::{Encoding, Record};
 use crate::store::KeyLocation;
 use crate::store::event::Event;
@@ -41,7 +41,7 @@ pub(crate) fn read(on: &ReadContext<'_>, id: Id, args: Args<'_>) -> Option<Outco
 }
 
 /// Parses a string as a sketch, or returns the WRONGTYPE error if it is not one.
-fn sketch<'a>(record: &'a Record<'_>) -> Result<Sketch<'a>, Stop> {
+fn sketch<'a>(record: &'a Record<'_>) -> Result<Sketch<'a>, EarlyExit> {
     let refusal = "Key is not a valid HyperLogLog string value.";
     Sketch::parse(record.payload())
         .ok_or_else(|| Reply::error(ErrorCode::WrongType, refusal).into())
@@ -52,7 +52,7 @@ fn put(
     place: &KeyLocation<'_>,
     old: Option<&Record<'static>>,
     new: &[u8],
-) -> Result<(), Stop> {
+) -> Result<(), EarlyExit> {
     let head = on.string_head(Encoding::Raw, old.and_then(Record::expire_ms));
     on.write_string_as(place, old.map(Record::brief), head, new)?;
     on.notify(place, Event::string("pfadd"));

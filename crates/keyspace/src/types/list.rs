@@ -21,7 +21,7 @@ pub(crate) use self::data_type::TYPE;
 use crate::context::applying::WriteContext;
 use crate::context::number;
 use crate::context::reading::ReadContext;
-use crate::context::stop::{Outcome, Stop};
+use crate::context::stop::{EarlyExit, Outcome};
 
 /// Executes a list write. Returns `None` for any other command.
 pub(crate) fn write(on: &mut WriteContext<'_>, id: Id, args: Args<'_>) -> Option<Outcome> {
@@ -77,7 +77,7 @@ impl End {
 }
 
 /// Parses a number whose sign selects the end of the list at which a search begins.
-fn negatable(text: &[u8]) -> Result<i64, Stop> {
+fn negatable(text: &[u8]) -> Result<i64, EarlyExit> {
     let (number, least, most) = (number::parse_or_error(text)?, -i64::MAX, i64::MAX);
     if number < least {
         let text = format!("value is out of range, value must between {least} and {most}");
@@ -108,7 +108,7 @@ fn range_of(start: i64, stop: i64, count: u64) -> (u64, u64) {
     if first < end { (first, end - first) } else { (0, 0) }
 }
 
-pub(crate) use editing::Editing;
+pub(crate) use editing::ListEditor;
 pub(crate) use view::View;
 
 #[cfg(test)]

@@ -2,8 +2,8 @@
 
 use std::ops::ControlFlow;
 
-use quorate_engine::{EngineError, Found, Reader};
-use quorate_rdb::{Field, Fill, GroupPart, Outline, Piece};
+use quorate_engine::{EngineError, FoundValue, Reader};
+use quorate_rdb::{Field, GroupPart, Piece, PieceSize, ValueSummary};
 
 use super::data_type::DataType;
 use super::dictionary::{self, Dictionary, Form};
@@ -24,9 +24,9 @@ pub(crate) struct Cursor {
 pub(crate) fn outline(
     reader: &dyn Reader,
     record: &Record<'_>,
-) -> Result<Option<Outline>, EngineError> {
+) -> Result<Option<ValueSummary>, EngineError> {
     let of = DataType::of(record.kind());
-    Ok((of.rdb_elements)(reader, record)?.map(|elements| Outline::plain(of.rdb, elements)))
+    Ok((of.rdb_elements)(reader, record)?.map(|elements| ValueSummary::plain(of.rdb, elements)))
 }
 
 impl Cursor {
@@ -66,10 +66,10 @@ impl Cursor {
         reader: &dyn Reader,
         record: &Record<'_>,
     ) -> Result<Vec<Field>, EngineError> {
-        let (mut all, mut fill, mut next) = (Vec::<Field>::new(), Fill::default(), None);
+        let (mut all, mut fill, mut next) = (Vec::<Field>::new(), PieceSize::default(), None);
         let dictionary = Dictionary::of(reader, record)?;
         let is_spread = record.head().is_spread;
-        let mut take = |name: &[u8], value: &Found<'_>| {
+        let mut take = |name: &[u8], value: &FoundValue<'_>| {
             if is_spread && fill.is_full() {
                 let last = all.last().map(|last| dictionary::hash(&last.name));
                 next = Some(dictionary::hash(name)).filter(|hash| Some(*hash) != last);

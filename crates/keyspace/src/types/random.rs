@@ -15,10 +15,10 @@ use quorate_api::Reply;
 use quorate_api::limits::OUTPUT_BYTES_MAX;
 use quorate_engine::{EngineError, Reader};
 
-use super::dictionary::{Dictionary, Element, Form, Spread};
+use super::dictionary::{Dictionary, Element, Form, LargeMeta};
 use super::packed;
 use crate::context::reading::ReadContext;
-use crate::context::stop::Stop;
+use crate::context::stop::EarlyExit;
 use crate::store::chance::SplitMix;
 use crate::store::hint::EXPECTED_MAX;
 
@@ -74,7 +74,7 @@ pub(crate) fn one(
 
 fn of_spread(
     of: &Dictionary<'_>,
-    spread: &Spread,
+    spread: &LargeMeta,
     chance: &mut SplitMix,
 ) -> Result<Option<Element>, EngineError> {
     if spread.count == 0 {
@@ -106,7 +106,7 @@ fn draws(count: u64, chance: &mut SplitMix) -> impl Iterator<Item = ([u32; 2], u
 
 /// Tells the engine which records [`one`] will probably read from each of these collections, given
 /// the random generator that it will use.
-pub(crate) fn expect(reader: &dyn Reader, upcoming: impl Iterator<Item = (Spread, SplitMix)>) {
+pub(crate) fn expect(reader: &dyn Reader, upcoming: impl Iterator<Item = (LargeMeta, SplitMix)>) {
     let mut places = Vec::with_capacity(3 * EXPECTED_MAX);
     for (spread, mut chance) in upcoming {
         for ([first, _], before) in draws(spread.count, &mut chance) {
@@ -161,7 +161,7 @@ pub(crate) fn repeated(
     of: &Dictionary<'_>,
     count: u64,
     chance: &mut SplitMix,
-) -> Result<Vec<Element>, Stop> {
+) -> Result<Vec<Element>, EarlyExit> {
     let all = of.len();
     if count <= REPEATED_MAX && count.saturating_mul(DRAW_COST) < all {
         let drawn = (0..count).filter_map(|_| one(of, chance).transpose());
@@ -177,7 +177,7 @@ pub(crate) fn among(
     mut elements: Vec<Element>,
     count: i64,
     chance: &mut SplitMix,
-) -> Result<Vec<Element>, Stop> {
+) -> Result<Vec<Element>, EarlyExit> {
     let wanted = count.unsigned_abs();
     if count >= 0 {
         let (mut wanted, mut left) = (wanted, elements.len() as u64);
@@ -200,7 +200,7 @@ pub(crate) fn among(
 /// copies its name, so even a small collection could otherwise fill the memory of every replica.
 fn within_a_reply(
     drawn: impl Iterator<Item = Result<Element, EngineError>>,
-) -> Result<Vec<Element>, Stop> {
+) -> Result<Vec<Element>, EarlyExit> {
     let (mut all, mut bytes) = (Vec::new(), 0);
     for element in drawn {
         let element = element?;

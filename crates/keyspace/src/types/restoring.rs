@@ -3,9 +3,9 @@
 
 use quorate_api::{Args, CommandId, Kind, Reply, command};
 
-use super::editing::Editing;
+use super::editing::Editor;
 use crate::context::applying::WriteContext;
-use crate::context::stop::Stop;
+use crate::context::stop::EarlyExit;
 use crate::layout::record::RecordSummary;
 use crate::store::KeyLocation;
 
@@ -14,7 +14,7 @@ const HASH_TIMES: &[u8] = b"hash-times";
 
 /// What happens to the key's old value.
 #[derive(Clone, Copy)]
-pub(crate) enum Old {
+pub(crate) enum ReplaceMode {
     Replaced(Option<RecordSummary>),
     /// The restored elements are added to the old value.
     Kept,
@@ -23,7 +23,7 @@ pub(crate) enum Old {
 /// The key that is restored.
 pub(crate) struct Target<'k> {
     pub(crate) place: KeyLocation<'k>,
-    pub(crate) old: Old,
+    pub(crate) old: ReplaceMode,
     pub(crate) expire_ms: Option<u64>,
 }
 
@@ -57,13 +57,13 @@ impl<'k> Target<'k> {
         self,
         on: &mut WriteContext<'_>,
         Elements { kind, has_times, args, first }: Elements<'_>,
-    ) -> Result<Editing<'k>, Stop> {
+    ) -> Result<Editor<'k>, EarlyExit> {
         if !args.len().saturating_sub(first).is_multiple_of(2 + usize::from(has_times)) {
             return Err(Reply::syntax().into());
         }
         let mut collection = match self.old {
-            Old::Replaced(old) => Editing::new(on, self.place, old, kind),
-            Old::Kept => Editing::open(on, self.place.key, kind)?,
+            ReplaceMode::Replaced(old) => Editor::new(on, self.place, old, kind),
+            ReplaceMode::Kept => Editor::open(on, self.place.key, kind)?,
         };
         collection.expire_at(self.expire_ms);
         Ok(collection)

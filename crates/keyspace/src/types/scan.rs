@@ -1,11 +1,11 @@
 //! Implements HSCAN, SSCAN and ZSCAN, and parses the cursors and options that they share with SCAN.
 
 use quorate_api::{Args, Kind, Reply};
-use quorate_engine::{EngineError, Found};
+use quorate_engine::{EngineError, FoundValue};
 
 use crate::context::number;
 use crate::context::reading::ReadContext;
-use crate::context::stop::{Outcome, Stop};
+use crate::context::stop::{EarlyExit, Outcome};
 use crate::glob;
 use crate::types::dictionary::Dictionary;
 
@@ -38,7 +38,7 @@ impl<'a> Options<'a> {
         on: &ReadContext<'_>,
         mut rest: impl Iterator<Item = &'a [u8]>,
         of: Option<Kind>,
-    ) -> Result<Self, Stop> {
+    ) -> Result<Self, EarlyExit> {
         let mut options =
             Self { count: COUNT_DEFAULT, pattern: None, kind: None, only_names: false };
         while let Some(word) = rest.next() {
@@ -111,7 +111,7 @@ pub(crate) fn cursor(text: &[u8]) -> Option<u64> {
 }
 
 /// Adds an element's name to a reply, and its value if that is wanted.
-type ReplyAppender<'a> = &'a mut dyn FnMut(&[u8], Option<&Found<'_>>, &mut Vec<Reply>);
+type ReplyAppender<'a> = &'a mut dyn FnMut(&[u8], Option<&FoundValue<'_>>, &mut Vec<Reply>);
 
 /// HSCAN, SSCAN, ZSCAN key cursor [MATCH pattern] [COUNT count] [NOVALUES | NOSCORES].
 pub(crate) fn elements(

@@ -28,10 +28,10 @@ use self::request::RangeKind;
 pub(crate) use self::score::parse_weight;
 use crate::context::applying::WriteContext;
 use crate::context::reading::ReadContext;
-use crate::context::stop::{Outcome, Stop};
+use crate::context::stop::{EarlyExit, Outcome};
 use crate::layout::record::Record;
 use crate::layout::space::KeyBuf;
-use crate::types::dictionary::{Dictionary, Spread};
+use crate::types::dictionary::{Dictionary, LargeMeta};
 use crate::types::returns::with_former_expiry;
 
 /// Executes a sorted set write. Returns `None` for any other command.
@@ -83,7 +83,7 @@ pub(crate) fn reach(reader: &dyn Reader, record: &Record<'_>, args: Args<'_>) ->
             return Ok(0);
         }
         let set = Dictionary::of(reader, record)?;
-        Ok::<_, Stop>(change::source(args)?.slice(&set)?.reach(&set)?)
+        Ok::<_, EarlyExit>(change::source(args)?.slice(&set)?.reach(&set)?)
     };
     // Ignore errors here: they are reported when the command is applied.
     reach().unwrap_or_default()
@@ -92,7 +92,7 @@ pub(crate) fn reach(reader: &dyn Reader, record: &Record<'_>, args: Args<'_>) ->
 /// The keys of the two score index records of a large set that a command will probably remove and
 /// add for its last member. `old` is the value of that member's record by name.
 pub(crate) fn places(
-    set: &Spread,
+    set: &LargeMeta,
     id: Id,
     args: Args<'_>,
     old: Option<&[u8]>,

@@ -86,7 +86,7 @@ pub(crate) fn read(on: &ReadContext<'_>, id: Id, args: Args<'_>) -> Option<Outco
     })
 }
 
-pub(crate) use editing::Editing;
+pub(crate) use editing::StreamEditor;
 pub(crate) use reach::entries_asked;
 pub(crate) use view::View;
 

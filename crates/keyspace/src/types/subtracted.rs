@@ -17,14 +17,14 @@ const FEW_SETS: usize = 2;
 /// member instead.
 const HASHES_MAX: u64 = 1 << 20;
 
-pub(crate) struct Subtracted<'a> {
+pub(crate) struct ExcludedSets<'a> {
     /// The sets in which every member is looked up.
     searched: Vec<&'a Dictionary<'a>>,
     /// The hash of each member of the other sets, with its set; sorted by hash.
     hashes: Vec<(u32, &'a Dictionary<'a>)>,
 }
 
-impl<'a> Subtracted<'a> {
+impl<'a> ExcludedSets<'a> {
     /// Prepares `sets` for about `questions` member lookups.
     pub(crate) fn new(sets: Vec<&'a Dictionary<'a>>, questions: u64) -> Result<Self, EngineError> {
         let (mut searched, mut hashes) = (Vec::new(), Vec::new());

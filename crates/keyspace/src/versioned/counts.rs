@@ -9,17 +9,17 @@ use std::ops::ControlFlow;
 
 use super::layout::{self, Action, Change};
 use super::view::{Order, View, continue_if, visit};
-use crate::context::counts::Counts;
-use crate::context::counts::Span;
-use crate::context::counts::{COUNT_MIN, Count};
-use crate::context::stop::Stop;
+use crate::context::counts::CountCache;
+use crate::context::counts::KeySpan;
+use crate::context::counts::{COUNT_MIN, RangeCount};
+use crate::context::stop::EarlyExit;
 
 /// Scanning a key or a change costs about as much as counting this many keys in memory.
 const WALK_COST: i64 = 16;
 
 impl View<'_> {
     /// How many keys `span` has at `revision`.
-    pub(super) fn count(&self, span: &Span, revision: i64) -> Result<i64, Stop> {
+    pub(super) fn count(&self, span: &KeySpan, revision: i64) -> Result<i64, EarlyExit> {
         let Some(counts) = self.counts else {
             // Within an entry, the current command's changes are not in the history yet. So the
             // history can't correct the current count, and the keys of an old revision are scanned
@@ -40,12 +40,12 @@ impl View<'_> {
 
     fn count_from_remembered(
         &self,
-        counts: &Counts,
-        span: &Span,
+        counts: &CountCache,
+        span: &KeySpan,
         revision: i64,
-    ) -> Result<Option<i64>, Stop> {
+    ) -> Result<Option<i64>, EarlyExit> {
         if let Some(page) = counts.earlier_page(span, revision) {
-            let between = Span { from: page.span.from, to: Some(span.from.clone()) };
+            let between = KeySpan { from: page.span.from, to: Some(span.from.clone()) };
             let most = COUNT_MIN.max(page.keys / WALK_COST);
             let passed = self.count_by_walking(between, revision, most)?;
             if passed < most {
@@ -56,12 +56,13 @@ impl View<'_> {
         // only counts at revisions that this state has.
         let known =
             counts.other_revision(span, revision, [self.state.compacted, self.state.revision]);
-        let is_near = |known: &Count| (known.revision - revision).abs() <= known.keys / WALK_COST;
+        let is_near =
+            |known: &RangeCount| (known.revision - revision).abs() <= known.keys / WALK_COST;
         let Some(known) = known.filter(is_near) else { return Ok(None) };
         Ok(Some(known.keys + self.growth(span, known.revision, revision)?))
     }
 
-    fn count_anew(&self, span: &Span, revision: i64) -> Result<i64, Stop> {
+    fn count_anew(&self, span: &KeySpan, revision: i64) -> Result<i64, EarlyExit> {
         let present = self.count_present(span)?;
         let changes = self.state.revision - revision;
         // If the range has fewer keys than there are changes to read, walking it is cheaper. The
@@ -75,7 +76,7 @@ impl View<'_> {
         Ok(present + self.growth(span, self.state.revision, revision)?)
     }
 
-    fn count_present(&self, span: &Span) -> Result<i64, Stop> {
+    fn count_present(&self, span: &KeySpan) -> Result<i64, EarlyExit> {
         if *span.from == [0] && span.to.is_none() {
             return Ok(self.state.keys);
         }
@@ -84,7 +85,7 @@ impl View<'_> {
     }
 
     /// Counts the keys of `span` at `revision` by scanning them, up to `most`.
-    fn count_by_walking(&self, span: Span, revision: i64, most: i64) -> Result<i64, Stop> {
+    fn count_by_walking(&self, span: KeySpan, revision: i64, most: i64) -> Result<i64, EarlyExit> {
         let mut keys = 0;
         self.walk_span(span, revision, Order::Ascending, &mut |_, _| {
             keys += 1;
@@ -94,7 +95,7 @@ impl View<'_> {
     }
 
     /// How many more keys `span` has at the revision `to` than at the revision `from`.
-    fn growth(&self, span: &Span, from: i64, to: i64) -> Result<i64, Stop> {
+    fn growth(&self, span: &KeySpan, from: i64, to: i64) -> Result<i64, EarlyExit> {
         let [first, end] = [from.min(to), from.max(to)].map(|it| layout::change(it + 1, 0));
         let mut growth = 0;
         visit(

@@ -5,13 +5,13 @@ use quorate_api::versioned::{
     Changes, ChangesResponse, Compact, Event, EventKind, Header, KeyValue, Refusal, Response as _,
 };
 use quorate_api::{Args, Reply};
-use quorate_engine::{EngineError, Found};
+use quorate_engine::{EngineError, FoundValue};
 
 use super::layout::{self, Action, Change, Head};
 use super::view::{Order, View, continue_if, visit};
 use super::writer::Writer;
 use crate::context::number;
-use crate::context::stop::{Outcome, Stop};
+use crate::context::stop::{EarlyExit, Outcome};
 use crate::layout::space::damaged;
 use crate::store::Store;
 
@@ -69,7 +69,7 @@ fn event(
         let record = view.get(key, revision)?.ok_or_else(|| damaged("history of a key"))?;
         (EventKind::Put, layout::key_value(key, &record)?)
     } else {
-        (EventKind::Put, layout::key_value(key, &Found::Small(change.record))?)
+        (EventKind::Put, layout::key_value(key, &FoundValue::Small(change.record))?)
     };
     let has_previous = with_previous && change.action != Action::Created;
     let prev_kv = if has_previous { replaced(view, key, revision)? } else { None };
@@ -150,7 +150,7 @@ pub(crate) fn clean(store: &mut Store, budget: usize) -> Result<usize, EngineErr
         Ok(continue_if(records.len() < changes_max))
     });
     match visited {
-        Err(Stop::Engine(error)) => return Err(error),
+        Err(EarlyExit::Engine(error)) => return Err(error),
         Ok(false) => state.cleaned = state.compacted,
         _ => {}
     }

@@ -13,7 +13,7 @@ use quorate_api::versioned::{
 use super::layout::{self, Head};
 use super::lease;
 use super::writer::Writer;
-use crate::context::stop::{Outcome, Stop};
+use crate::context::stop::{EarlyExit, Outcome};
 use crate::layout::space::{DEADLINES, KeyBuf, LEASE_KEYS, LEASES, PRESENT};
 use crate::store::first_keys;
 
@@ -40,7 +40,7 @@ pub(super) fn step(writer: &mut Writer<'_>, Import { revision, step }: Import) -
     Ok(Header { revision: writer.state.revision }.into_reply())
 }
 
-fn begin(writer: &mut Writer<'_>, revision: i64) -> Result<(), Stop> {
+fn begin(writer: &mut Writer<'_>, revision: i64) -> Result<(), EarlyExit> {
     let state = writer.state;
     if !(1..=REVISION_MAX).contains(&revision) {
         return Err(Reply::err("the revision of an import must be between 1 and 2^62").into());
@@ -56,7 +56,11 @@ fn begin(writer: &mut Writer<'_>, revision: i64) -> Result<(), Stop> {
     Ok(())
 }
 
-fn add(writer: &mut Writer<'_>, leases: &[ImportedLease], kvs: &[KeyValue]) -> Result<(), Stop> {
+fn add(
+    writer: &mut Writer<'_>,
+    leases: &[ImportedLease],
+    kvs: &[KeyValue],
+) -> Result<(), EarlyExit> {
     let mut known = BTreeSet::from([0]);
     for imported in leases {
         lease::granted(imported.ttl)?;
@@ -86,7 +90,7 @@ fn add(writer: &mut Writer<'_>, leases: &[ImportedLease], kvs: &[KeyValue]) -> R
     Ok(())
 }
 
-fn check(kv: &KeyValue, revision: i64) -> Result<(), Stop> {
+fn check(kv: &KeyValue, revision: i64) -> Result<(), EarlyExit> {
     if kv.key.is_empty() {
         return Err(Refusal::EmptyKey.into());
     }
@@ -100,7 +104,7 @@ fn check(kv: &KeyValue, revision: i64) -> Result<(), Stop> {
 }
 
 /// Removes what an unfinished import has written. There were no keys and leases before it.
-fn discard(writer: &mut Writer<'_>) -> Result<(), Stop> {
+fn discard(writer: &mut Writer<'_>) -> Result<(), EarlyExit> {
     if !writer.state.is_importing {
         return Ok(());
     }

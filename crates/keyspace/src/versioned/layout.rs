@@ -16,9 +16,9 @@
 
 use bytes::Bytes;
 use quorate_api::versioned::{KeyRange, KeyValue};
-use quorate_engine::{EngineError, Found};
+use quorate_engine::{EngineError, FoundValue};
 
-use crate::context::counts::Span;
+use crate::context::counts::KeySpan;
 use crate::layout::codec::numbers;
 use crate::layout::codec::{Decoder, put_slice};
 use crate::layout::space::{
@@ -107,7 +107,7 @@ pub(super) fn numbers_of_key<const N: usize>(key: &[u8]) -> Result<[i64; N], Eng
     numbers(key.get(1..).unwrap_or_default())
 }
 
-impl Span {
+impl KeySpan {
     pub(super) fn of(range: &KeyRange) -> Self {
         Self { from: range.key.clone(), to: range.end() }
     }
@@ -147,7 +147,7 @@ pub(super) struct Head {
 
 impl Head {
     /// Decodes the head of a `07` record.
-    pub(super) fn of(record: &Found<'_>) -> Result<Self, EngineError> {
+    pub(super) fn of(record: &FoundValue<'_>) -> Result<Self, EngineError> {
         let [create_revision, mod_revision, version, lease] = numbers(record.front())?;
         Ok(Self { create_revision, mod_revision, version, lease })
     }
@@ -171,7 +171,7 @@ pub(super) fn value_of(record: &[u8]) -> &[u8] {
 }
 
 /// `key` with its `07` record. A long value is shared with the engine.
-pub(super) fn key_value(key: &[u8], record: &Found<'_>) -> Result<KeyValue, EngineError> {
+pub(super) fn key_value(key: &[u8], record: &FoundValue<'_>) -> Result<KeyValue, EngineError> {
     Ok(Head::of(record)?.key_value(key, record.to_bytes().slice(HEAD_BYTES..)))
 }
 

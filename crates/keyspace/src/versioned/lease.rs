@@ -10,7 +10,7 @@ use quorate_api::glob::Pattern;
 use quorate_api::limits::{
     LEASE_END_BYTES_MAX, LEASE_SECONDS_MAX, LEASE_SECONDS_MIN, LEASE_STEP_MS_MAX,
 };
-use quorate_api::versioned::parse::{Lease as Request, OwnKeys};
+use quorate_api::versioned::parse::{Lease as Request, PermittedKeys};
 use quorate_api::versioned::{
     Header, LeaseGrant, LeaseKeepAlive, LeaseListResponse, LeaseResponse, LeaseRevoke,
     LeaseTimeToLive, LeaseTimeToLiveResponse, Ranges, Refusal, Response as _,
@@ -22,7 +22,7 @@ use super::layout;
 use super::view::{Order, View, continue_if, visit, visit_prefix};
 use super::writer::{KeyToDelete, Writer};
 use crate::context::number;
-use crate::context::stop::{Outcome, Stop};
+use crate::context::stop::{EarlyExit, Outcome};
 use crate::layout::codec::numbers;
 use crate::layout::copies::ELEMENT_BYTES;
 use crate::layout::space::{DEADLINES, KeyBuf, LEASES, damaged};
@@ -136,7 +136,7 @@ pub(super) fn grant(writer: &mut Writer<'_>, grant: LeaseGrant) -> Outcome {
 pub(super) fn keep_alive(
     writer: &mut Writer<'_>,
     LeaseKeepAlive { id }: LeaseKeepAlive,
-    within: Option<&OwnKeys>,
+    within: Option<&PermittedKeys>,
 ) -> Outcome {
     if within.is_some() {
         let mut checked = 0;
@@ -157,7 +157,7 @@ pub(super) fn keep_alive(
 pub(super) fn revoke(
     writer: &mut Writer<'_>,
     LeaseRevoke { id }: LeaseRevoke,
-    within: Option<&OwnKeys>,
+    within: Option<&PermittedKeys>,
 ) -> Outcome {
     let lease = find(writer.store.metered(), id)?.ok_or(Refusal::LeaseNotFound)?;
     let (keys, bytes) = first_keys(writer, id, within)?;
@@ -173,15 +173,15 @@ pub(super) fn revoke(
 fn visit_keys(
     reader: &dyn Reader,
     id: i64,
-    within: Option<&OwnKeys>,
-    mut visitor: impl FnMut(&[u8]) -> Result<ControlFlow<()>, Stop>,
-) -> Result<(), Stop> {
-    let own = within.map(|OwnKeys { ranges, patterns }| {
+    within: Option<&PermittedKeys>,
+    mut visitor: impl FnMut(&[u8]) -> Result<ControlFlow<()>, EarlyExit>,
+) -> Result<(), EarlyExit> {
+    let own = within.map(|PermittedKeys { ranges, patterns }| {
         let patterns = Vec::from_iter(patterns.iter().map(|it| Pattern::new(it)));
         (Ranges::from_iter(ranges.iter().cloned()), patterns)
     });
     let mut steps = 0;
-    let denied = |text: &str| Stop::from(Refusal::PermissionDenied(text.to_owned()));
+    let denied = |text: &str| EarlyExit::from(Refusal::PermissionDenied(text.to_owned()));
     visit_prefix(reader, &layout::lease_key(id, b""), &mut |key, _| {
         let Some((_, patterns)) = own.as_ref().filter(|(ranges, _)| !ranges.contains(key)) else {
             return visitor(key);
@@ -207,8 +207,8 @@ fn visit_keys(
 fn first_keys(
     writer: &Writer<'_>,
     id: i64,
-    within: Option<&OwnKeys>,
-) -> Result<(Vec<KeyToDelete>, usize), Stop> {
+    within: Option<&PermittedKeys>,
+) -> Result<(Vec<KeyToDelete>, usize), EarlyExit> {
     let (mut names, mut bytes) = (Vec::new(), 0);
     visit_keys(writer.store.metered(), id, within, |key| {
         names.push(key.to_vec());
@@ -301,7 +301,11 @@ pub(super) fn read(view: &View<'_>, request: &Request, lists_by_end: bool) -> Ou
     }
 }
 
-fn time_to_live(view: &View<'_>, request: LeaseTimeToLive, within: Option<&OwnKeys>) -> Outcome {
+fn time_to_live(
+    view: &View<'_>,
+    request: LeaseTimeToLive,
+    within: Option<&PermittedKeys>,
+) -> Outcome {
     let (revision, id) = (view.state.revision, request.id);
     let mut response = LeaseTimeToLiveResponse { revision, id, ttl: -1, ..Default::default() };
     let Some(lease) = find(view.reader, id)? else { return Ok(response.into_reply()) };

@@ -6,11 +6,11 @@ use quorate_api::versioned::{KeyValue, RangeRequest, RangeResponse, SortOrder, S
 
 use super::layout::{self, Head};
 use super::view::{Order, View, continue_if, size_of_key};
-use crate::context::counts::Span;
-use crate::context::stop::Stop;
+use crate::context::counts::KeySpan;
+use crate::context::stop::EarlyExit;
 
 /// Executes the range read `request`.
-pub(super) fn read(view: &View<'_>, request: &RangeRequest) -> Result<RangeResponse, Stop> {
+pub(super) fn read(view: &View<'_>, request: &RangeRequest) -> Result<RangeResponse, EarlyExit> {
     read_at(view, request, view.revision(request.revision)?)
 }
 
@@ -19,13 +19,13 @@ pub(super) fn read_at(
     view: &View<'_>,
     request: &RangeRequest,
     revision: i64,
-) -> Result<RangeResponse, Stop> {
+) -> Result<RangeResponse, EarlyExit> {
     let mut response = RangeResponse { revision: view.state.revision, ..RangeResponse::default() };
     if request.range.is_empty() {
         return Ok(response);
     }
     if request.count_only && !request.range.is_single() {
-        response.count = view.count(&Span::of(&request.range), revision)?;
+        response.count = view.count(&KeySpan::of(&request.range), revision)?;
         return Ok(response);
     }
     let limit = usize::try_from(request.limit).ok().filter(|it| *it > 0).unwrap_or(usize::MAX);
@@ -36,10 +36,11 @@ pub(super) fn read_at(
     if request.keys_only {
         kvs.iter_mut().for_each(|kv| kv.value = Bytes::new());
     }
-    response.count = count.map_or_else(|| view.count(&Span::of(&request.range), revision), Ok)?;
+    response.count =
+        count.map_or_else(|| view.count(&KeySpan::of(&request.range), revision), Ok)?;
     let is_page = response.more && is_in_key_order(request) && !has_filter(request);
     if let Some((counts, last)) = view.counts.zip(kvs.last()).filter(|_| is_page) {
-        let next = Span { from: layout::after(&last.key), to: request.range.end() };
+        let next = KeySpan { from: layout::after(&last.key), to: request.range.end() };
         counts.remember(next, revision, response.count - request.limit);
     }
     Ok(RangeResponse { kvs, ..response })
@@ -52,7 +53,7 @@ fn collect(
     request: &RangeRequest,
     revision: i64,
     limit: usize,
-) -> Result<(Vec<KeyValue>, Option<i64>), Stop> {
+) -> Result<(Vec<KeyValue>, Option<i64>), EarlyExit> {
     let by_key = request.sort_target == SortTarget::Key;
     let order =
         if by_key && !is_in_key_order(request) { Order::Descending } else { Order::Ascending };

@@ -8,11 +8,11 @@ use quorate_api::limits::{TXN_OPS_TOTAL_MAX, VALUE_BYTES_MAX};
 use quorate_api::versioned::parse::{self, Lease};
 use quorate_api::versioned::{Footprint, ImportStep, KeyRange};
 use quorate_api::{Args, CommandId as Id};
-use quorate_engine::Found;
+use quorate_engine::FoundValue;
 
 use super::layout;
 use super::lease;
-use crate::context::counts::Span;
+use crate::context::counts::KeySpan;
 use crate::layout::space::KeyBuf;
 use crate::store::Store;
 
@@ -90,13 +90,13 @@ pub(crate) fn load_bound(store: &Store, id: Id, args: Args<'_>) -> u64 {
 /// Returns an upper bound for the size of the value of `key`.
 fn value_bytes(store: &Store, key: &[u8]) -> u64 {
     let found = store.engine().resident().get(layout::present(key).as_slice());
-    found.map_or(VALUE_BYTES_MAX, |found| found.as_ref().map_or(0, Found::len)) as u64
+    found.map_or(VALUE_BYTES_MAX, |found| found.as_ref().map_or(0, FoundValue::len)) as u64
 }
 
 /// Returns the size of a small range. Returns `None` for a large range, and if measuring the range
 /// would need the disk.
 fn bytes_in_memory(store: &Store, range: &KeyRange) -> Option<u64> {
-    let [from, to] = Span::of(range).present();
+    let [from, to] = KeySpan::of(range).present();
     let (mut keys, mut bytes) = (0, 0);
     let visited =
         store.engine().resident().visit(from.as_slice(), to.as_slice(), &mut |key, it| {

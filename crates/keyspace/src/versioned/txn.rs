@@ -19,7 +19,7 @@ use super::layout::{self, Head};
 use super::view::{Order, View, continue_if};
 use super::writer::Writer;
 use super::{lease, range};
-use crate::context::stop::{Outcome, Stop};
+use crate::context::stop::{EarlyExit, Outcome};
 
 /// The error before [`LONG_TXN_FORMAT`]. It must not change, because the reply to a request with an
 /// idempotency key is replicated state.
@@ -30,7 +30,7 @@ const TOO_MANY_OPS_IN_OLDER_FORMATS: &str = "too many operations in txn request;
 pub(super) fn parse_in_format(
     args: Args<'_>,
     format: impl FnOnce() -> Result<u64, EngineError>,
-) -> Result<Txn, Stop> {
+) -> Result<Txn, EarlyExit> {
     let parsed = parse::txn_within(args, TxnLimits::DEFAULT);
     if !matches!(parsed, Err(Refusal::TooManyOps)) {
         return Ok(parsed?);
@@ -42,14 +42,14 @@ pub(super) fn parse_in_format(
 }
 
 /// The branch that a transaction takes, and the branches of its nested transactions.
-struct Path<'a> {
+struct BranchPath<'a> {
     succeeded: bool,
     ops: &'a [Op],
     nested: Vec<Self>,
 }
 
-impl<'a> Path<'a> {
-    fn of(view: &View<'_>, txn: &'a Txn) -> Result<Self, Stop> {
+impl<'a> BranchPath<'a> {
+    fn of(view: &View<'_>, txn: &'a Txn) -> Result<Self, EarlyExit> {
         let mut succeeded = true;
         for compare in &txn.compare {
             succeeded = succeeded && holds(view, compare)?;
@@ -64,7 +64,10 @@ impl<'a> Path<'a> {
     }
 
     /// Visits the reads, puts and deletions in their order.
-    fn each(&self, visit: &mut dyn FnMut(&'a Op) -> Result<(), Stop>) -> Result<(), Stop> {
+    fn each(
+        &self,
+        visit: &mut dyn FnMut(&'a Op) -> Result<(), EarlyExit>,
+    ) -> Result<(), EarlyExit> {
         let mut nested = self.nested.iter();
         self.ops.iter().try_for_each(|op| match op {
             Op::Txn(_) => nested.next().map_or(Ok(()), |path| path.each(visit)),
@@ -72,7 +75,7 @@ impl<'a> Path<'a> {
         })
     }
 
-    /// Builds the response from `of_ops`, the responses to the operations that [`Path::each`]
+    /// Builds the response from `of_ops`, the responses to the operations that [`BranchPath::each`]
     /// visits.
     fn response(
         &self,
@@ -88,7 +91,7 @@ impl<'a> Path<'a> {
     }
 
     /// Rejects operations that can't be executed. Puts are checked before reads, as in etcd.
-    fn check(&self, view: &View<'_>) -> Result<(), Stop> {
+    fn check(&self, view: &View<'_>) -> Result<(), EarlyExit> {
         let mut deleted = Ranges::default();
         self.each(&mut |op| match op {
             Op::DeleteRange(delete) => {
@@ -106,7 +109,7 @@ impl<'a> Path<'a> {
             Op::Range(read) if read.revision < 0 && read.revision < view.state.compacted => {
                 Err(view.compacted().into())
             }
-            Op::Range(read) => view.revision(read.revision).map(drop).map_err(Stop::from),
+            Op::Range(read) => view.revision(read.revision).map(drop).map_err(EarlyExit::from),
             _ => Ok(()),
         })
     }
@@ -116,21 +119,21 @@ fn keeps_any(put: &Put) -> bool {
     put.ignore_value || put.ignore_lease
 }
 
-fn check_key(view: &View<'_>, put: &Put) -> Result<(), Stop> {
+fn check_key(view: &View<'_>, put: &Put) -> Result<(), EarlyExit> {
     if keeps_any(put) && view.get(&put.key, view.state.revision)?.is_none() {
         return Err(Refusal::KeyNotFound.into());
     }
     Ok(())
 }
 
-fn check_lease(view: &View<'_>, put: &Put) -> Result<(), Stop> {
+fn check_lease(view: &View<'_>, put: &Put) -> Result<(), EarlyExit> {
     if put.lease != 0 && lease::find(view.reader, put.lease)?.is_none() {
         return Err(Refusal::LeaseNotFound.into());
     }
     Ok(())
 }
 
-fn holds(view: &View<'_>, compare: &Compare) -> Result<bool, Stop> {
+fn holds(view: &View<'_>, compare: &Compare) -> Result<bool, EarlyExit> {
     let holds_for = |head: Head, value: Option<&[u8]>| {
         let ordering = match &compare.target {
             CompareTarget::Version(version) => Some(head.version.cmp(version)),
@@ -156,7 +159,7 @@ fn holds(view: &View<'_>, compare: &Compare) -> Result<bool, Stop> {
 
 /// VKV.TXN without writes.
 pub(super) fn read(view: &View<'_>, txn: &Txn) -> Outcome {
-    let (path, mut responses) = (Path::of(view, txn)?, Vec::new());
+    let (path, mut responses) = (BranchPath::of(view, txn)?, Vec::new());
     path.check(view)?;
     path.each(&mut |op| {
         let Op::Range(request) = op else { return Err(Reply::err("a read can't write").into()) };
@@ -168,7 +171,7 @@ pub(super) fn read(view: &View<'_>, txn: &Txn) -> Outcome {
 
 /// VKV.TXN.
 pub(super) fn write(writer: &mut Writer<'_>, txn: &Txn) -> Outcome {
-    let path = writer.look(|view| Path::of(view, txn))?;
+    let path = writer.look(|view| BranchPath::of(view, txn))?;
     writer.look(|view| path.check(view))?;
     let mut responses = Vec::new();
     path.each(&mut |op| {
@@ -207,20 +210,26 @@ fn reply(writer: &Writer<'_>, reply: Reply) -> Reply {
 
 /// Returns `None` if the reply has become too large. The transaction's writes must still be
 /// executed.
-fn unless_too_large<T>(writer: &Writer<'_>, result: Result<T, Stop>) -> Result<Option<T>, Stop> {
+fn unless_too_large<T>(
+    writer: &Writer<'_>,
+    result: Result<T, EarlyExit>,
+) -> Result<Option<T>, EarlyExit> {
     match result {
-        Err(Stop::Answer(_)) if writer.is_reply_too_large() => Ok(None),
+        Err(EarlyExit::Answer(_)) if writer.is_reply_too_large() => Ok(None),
         result => result.map(Some),
     }
 }
 
-fn read_within(writer: &Writer<'_>, request: &RangeRequest) -> Result<Option<RangeResponse>, Stop> {
+fn read_within(
+    writer: &Writer<'_>,
+    request: &RangeRequest,
+) -> Result<Option<RangeResponse>, EarlyExit> {
     // The revision was checked before the first write. Don't check again: writes can't be undone.
     let revision = if request.revision > 0 { request.revision } else { writer.state.revision };
     unless_too_large(writer, writer.look(|view| range::read_at(view, request, revision)))
 }
 
-fn execute_put(writer: &mut Writer<'_>, put: &Put) -> Result<PutResponse, Stop> {
+fn execute_put(writer: &mut Writer<'_>, put: &Put) -> Result<PutResponse, EarlyExit> {
     let prev_kv = writer.put(put)?;
     let kept = prev_kv.map(|kv| writer.look(|view| view.keep_key(&kv)).map(|()| kv)).transpose();
     let prev_kv = unless_too_large(writer, kept)?.flatten();
@@ -230,7 +239,7 @@ fn execute_put(writer: &mut Writer<'_>, put: &Put) -> Result<PutResponse, Stop> 
 fn execute_delete(
     writer: &mut Writer<'_>,
     delete: &DeleteRange,
-) -> Result<DeleteRangeResponse, Stop> {
+) -> Result<DeleteRangeResponse, EarlyExit> {
     let before =
         delete.prev_kv.then(|| read_within(writer, &RangeRequest::new(delete.range.clone())));
     let prev_kvs = before.transpose()?.flatten().map(|it| it.kvs).unwrap_or_default();

@@ -6,12 +6,12 @@ use std::ops::ControlFlow;
 
 use bytes::Bytes;
 use quorate_api::versioned::{KeyRange, KeyValue, Refusal};
-use quorate_engine::{EngineError, Found, Reader};
+use quorate_engine::{EngineError, FoundValue, Reader};
 
 use super::layout;
-use crate::context::counts::Counts;
-use crate::context::counts::Span;
-use crate::context::stop::Stop;
+use crate::context::counts::CountCache;
+use crate::context::counts::KeySpan;
+use crate::context::stop::EarlyExit;
 use crate::layout::space::KeyBuf;
 use crate::layout::versioned_state::State;
 
@@ -31,9 +31,9 @@ pub(super) enum Order {
 }
 
 /// Whether a scan continues.
-pub(super) type Flow = Result<ControlFlow<()>, Stop>;
+pub(super) type Flow = Result<ControlFlow<()>, EarlyExit>;
 /// Receives keys with their records.
-pub(super) type Visitor<'a> = &'a mut dyn FnMut(&[u8], &Found<'_>) -> Flow;
+pub(super) type Visitor<'a> = &'a mut dyn FnMut(&[u8], &FoundValue<'_>) -> Flow;
 
 /// Continues a scan while `condition` holds.
 pub(super) fn continue_if(condition: bool) -> ControlFlow<()> {
@@ -46,9 +46,9 @@ pub(super) fn visit(
     [from, to]: [&[u8]; 2],
     order: Order,
     visitor: Visitor<'_>,
-) -> Result<bool, Stop> {
+) -> Result<bool, EarlyExit> {
     let mut flow = Ok(ControlFlow::Continue(()));
-    let mut each = |key: &[u8], record: &Found<'_>| {
+    let mut each = |key: &[u8], record: &FoundValue<'_>| {
         flow = visitor(key, record);
         continue_if(matches!(flow, Ok(ControlFlow::Continue(()))))
     };
@@ -66,15 +66,16 @@ pub(super) fn visit_prefix(
     reader: &dyn Reader,
     prefix: &KeyBuf,
     visitor: Visitor<'_>,
-) -> Result<(), Stop> {
+) -> Result<(), EarlyExit> {
     let skipped = prefix.as_slice().len();
-    let mut each =
-        |key: &[u8], record: &Found<'_>| visitor(key.get(skipped..).unwrap_or_default(), record);
+    let mut each = |key: &[u8], record: &FoundValue<'_>| {
+        visitor(key.get(skipped..).unwrap_or_default(), record)
+    };
     visit(reader, [prefix.as_slice(), &prefix.end()], Order::Ascending, &mut each).map(drop)
 }
 
 /// Keys with their records at some revision. An empty record says that the key was absent.
-type Window = BTreeMap<Vec<u8>, Bytes>;
+type KeyBatch = BTreeMap<Vec<u8>, Bytes>;
 
 /// The versioned keys, for reading.
 pub(super) struct View<'a> {
@@ -82,9 +83,9 @@ pub(super) struct View<'a> {
     pub(super) state: State,
     /// The node's cache of range counts. `None` within an entry, whose state may never be
     /// committed.
-    pub(super) counts: Option<&'a Counts>,
+    pub(super) counts: Option<&'a CountCache>,
     /// Counts bytes that are put into the reply, and ends a command that has too many.
-    pub(super) keep: &'a dyn Fn(usize) -> Result<(), Stop>,
+    pub(super) keep: &'a dyn Fn(usize) -> Result<(), EarlyExit>,
 }
 
 impl View<'_> {
@@ -105,12 +106,16 @@ impl View<'_> {
     }
 
     /// Counts a key of the reply.
-    pub(super) fn keep_key(&self, kv: &KeyValue) -> Result<(), Stop> {
+    pub(super) fn keep_key(&self, kv: &KeyValue) -> Result<(), EarlyExit> {
         (self.keep)(size_of_key(kv))
     }
 
     /// The record of `key` at `revision`.
-    pub(super) fn get(&self, key: &[u8], revision: i64) -> Result<Option<Found<'_>>, EngineError> {
+    pub(super) fn get(
+        &self,
+        key: &[u8],
+        revision: i64,
+    ) -> Result<Option<FoundValue<'_>>, EngineError> {
         let present = self.reader.get(layout::present(key).as_slice())?;
         let changed = present.as_ref().map(layout::Head::of).transpose()?;
         if revision == self.state.revision || changed.is_some_and(|it| it.mod_revision <= revision)
@@ -120,7 +125,7 @@ impl View<'_> {
         // A key that is changed often was most likely replaced by the next revision, and a lookup
         // is much cheaper than a search on a disk.
         let replaced = match self.reader.get(layout::past(key, revision + 1).as_slice())? {
-            None => self.replaced_after(key, revision)?.map(Found::Given),
+            None => self.replaced_after(key, revision)?.map(FoundValue::Given),
             next => next,
         };
         Ok(replaced.or(present).filter(|record| !record.is_empty()))
@@ -140,9 +145,9 @@ impl View<'_> {
         revision: i64,
         order: Order,
         visitor: Visitor<'_>,
-    ) -> Result<(), Stop> {
+    ) -> Result<(), EarlyExit> {
         if !range.is_single() {
-            return self.walk_span(Span::of(range), revision, order, visitor);
+            return self.walk_span(KeySpan::of(range), revision, order, visitor);
         }
         let found = self.get(&range.key, revision)?;
         found.map_or(Ok(()), |record| visitor(&range.key, &record).map(drop))
@@ -153,17 +158,17 @@ impl View<'_> {
     /// it passes.
     pub(super) fn walk_span(
         &self,
-        mut span: Span,
+        mut span: KeySpan,
         revision: i64,
         order: Order,
         visitor: Visitor<'_>,
-    ) -> Result<(), Stop> {
+    ) -> Result<(), EarlyExit> {
         if revision == self.state.revision {
             return self.visit_present(&span, order, visitor).map(drop);
         }
         let mut size = WINDOW_MIN;
         while !span.is_empty() {
-            let (mut window, mut part) = (Window::new(), span.clone());
+            let (mut window, mut part) = (KeyBatch::new(), span.clone());
             let is_full = self.visit_present(&span, order, &mut |key, record| {
                 window.insert(key.to_vec(), record.to_bytes());
                 Ok(continue_if(window.len() < size))
@@ -180,7 +185,7 @@ impl View<'_> {
             while let Some((key, record)) =
                 if order == Order::Ascending { keys.next() } else { keys.next_back() }
             {
-                if visitor(key, &Found::Lent(record))?.is_break() {
+                if visitor(key, &FoundValue::Lent(record))?.is_break() {
                     return Ok(());
                 }
             }
@@ -194,7 +199,12 @@ impl View<'_> {
         Ok(())
     }
 
-    fn visit_present(&self, span: &Span, order: Order, visitor: Visitor<'_>) -> Result<bool, Stop> {
+    fn visit_present(
+        &self,
+        span: &KeySpan,
+        order: Order,
+        visitor: Visitor<'_>,
+    ) -> Result<bool, EarlyExit> {
         let [from, to] = span.present();
         visit(self.reader, [from.as_slice(), to.as_slice()], order, &mut |key, record| {
             visitor(key.get(1..).unwrap_or_default(), record)
@@ -204,13 +214,13 @@ impl View<'_> {
     /// The first `size` keys of `span` that have changed after `revision`, as they were then.
     fn replaced_in(
         &self,
-        span: &Span,
+        span: &KeySpan,
         revision: i64,
         order: Order,
         size: usize,
-    ) -> Result<Window, Stop> {
+    ) -> Result<KeyBatch, EarlyExit> {
         let [mut from, mut to] = span.past().map(|bound| bound.as_slice().to_vec());
-        let mut replaced = Window::new();
+        let mut replaced = KeyBatch::new();
         loop {
             // The key whose history is being walked, and how many of its records were seen.
             let (mut prefix, mut run) = (Vec::new(), 0);
@@ -249,7 +259,7 @@ impl View<'_> {
 }
 
 /// Shortens `span`, so that a walk ends with the last key of `window`.
-fn end_with_last(span: &mut Span, window: &Window, order: Order) {
+fn end_with_last(span: &mut KeySpan, window: &KeyBatch, order: Order) {
     match (order, window.first_key_value(), window.last_key_value()) {
         (Order::Ascending, _, Some((last, _))) => span.to = Some(layout::after(last)),
         (Order::Descending, Some((first, _)), _) => span.from = first.clone().into(),

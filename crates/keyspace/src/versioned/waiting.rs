@@ -5,7 +5,7 @@ use quorate_api::command::Family;
 use quorate_api::versioned::{Changes, ChangesResponse, Request as _, Response as _, parse};
 use quorate_api::{Args, OwnedArgs, Reply, Spec};
 
-use crate::context::patience::Patience;
+use crate::context::patience::BlockTimeout;
 
 /// In the stream of changes, this database and key stand for all versioned keys.
 pub const VERSIONED_KEYS: (u8, &[u8]) = (u8::MAX, b"");
@@ -14,7 +14,7 @@ pub const VERSIONED_KEYS: (u8, &[u8]) = (u8::MAX, b"");
 #[derive(Debug)]
 pub(crate) struct AwaitedChanges {
     /// The command's timeout.
-    pub(crate) patience: Patience,
+    pub(crate) patience: BlockTimeout,
     request: Changes,
     revision: i64,
 }
@@ -24,7 +24,8 @@ impl AwaitedChanges {
     pub(crate) fn of(spec: &Spec, args: Args<'_>) -> Option<Self> {
         let mut request = (spec.family == Family::Versioned).then(|| parse::changes(args))?.ok()?;
         let block = request.block.take()?;
-        let patience = if block.is_zero() { Patience::Forever } else { Patience::For(block) };
+        let patience =
+            if block.is_zero() { BlockTimeout::Forever } else { BlockTimeout::For(block) };
         Some(Self { patience, request, revision: 0 })
     }
 

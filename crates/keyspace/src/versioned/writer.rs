@@ -8,14 +8,14 @@ use std::ops::ControlFlow;
 use bytes::Bytes;
 use quorate_api::limits::OUTPUT_BYTES_MAX;
 use quorate_api::versioned::{KeyRange, KeyValue, Put, Ranges};
-use quorate_engine::{EngineError, Found, Reader as _};
+use quorate_engine::{EngineError, FoundValue, Reader as _};
 
 use super::VERSIONED_KEYS;
 use super::layout::{self, Action, Change, Head};
 use super::view::{Order, View};
 use crate::context::applying::WriteContext;
 use crate::context::budget::reply_too_large;
-use crate::context::stop::Stop;
+use crate::context::stop::EarlyExit;
 use crate::layout::versioned_state::State;
 use crate::store::Store;
 use crate::store::changes::KeyChange;
@@ -24,7 +24,7 @@ use crate::store::changes::KeyChange;
 const CHANGE_BYTES: usize = 96;
 
 /// A change whose record is written when its revision ends.
-struct Pending {
+struct PendingChange {
     action: Action,
     key: Bytes,
     /// The length of the record that the change has moved into the history.
@@ -39,7 +39,7 @@ pub(super) struct KeyToDelete {
 }
 
 impl KeyToDelete {
-    pub(super) fn new(key: &[u8], record: &Found<'_>) -> Result<Self, EngineError> {
+    pub(super) fn new(key: &[u8], record: &FoundValue<'_>) -> Result<Self, EngineError> {
         let key = Bytes::copy_from_slice(key);
         Ok(Self { key, head: Head::of(record)?, record_bytes: record.len() })
     }
@@ -55,7 +55,7 @@ pub(super) struct Writer<'a> {
     /// A random number, the same on every replica.
     pub(super) random: u64,
     timestamp_ms: u64,
-    pending: Vec<Pending>,
+    pending: Vec<PendingChange>,
     /// The key ranges in which the pending changes have deleted keys.
     deleted: Ranges,
     /// The records of the keys that the pending changes have put and then deleted.
@@ -97,14 +97,14 @@ impl<'a> Writer<'a> {
     }
 
     /// The current record of `key`.
-    pub(super) fn get(&self, key: &[u8]) -> Result<Option<Found<'_>>, EngineError> {
+    pub(super) fn get(&self, key: &[u8]) -> Result<Option<FoundValue<'_>>, EngineError> {
         self.store.metered().get(layout::present(key).as_slice())
     }
 
     /// Executes a validated put. Returns the previous key-value pair if the request asks for it.
     pub(super) fn put(&mut self, put: &Put) -> Result<Option<KeyValue>, EngineError> {
-        let old = self.get(&put.key)?.map(Found::into_bytes);
-        let old_head = old.as_ref().map(|old| Head::of(&Found::Lent(old))).transpose()?;
+        let old = self.get(&put.key)?.map(FoundValue::into_bytes);
+        let old_head = old.as_ref().map(|old| Head::of(&FoundValue::Lent(old))).transpose()?;
         let (revision, before) = (self.begin_change(), old_head.unwrap_or_default());
         let head = Head {
             create_revision: old_head.map_or(revision, |old| old.create_revision),
@@ -123,17 +123,17 @@ impl<'a> Writer<'a> {
         self.store.put(layout::present(&put.key).as_slice(), record)?;
         self.move_lease(&put.key, before.lease, head.lease)?;
         self.state.keys += i64::from(old.is_none());
-        self.pending.push(Pending {
+        self.pending.push(PendingChange {
             action: if old.is_some() { Action::Updated } else { Action::Created },
             key: put.key.clone(),
             replaced_bytes: old.as_ref().map_or(0, Bytes::len),
         });
         let old = old.filter(|_| put.prev_kv);
-        old.map(|old| layout::key_value(&put.key, &Found::Given(old))).transpose()
+        old.map(|old| layout::key_value(&put.key, &FoundValue::Given(old))).transpose()
     }
 
     /// Deletes the keys of `range`, and returns how many there were.
-    pub(super) fn delete_range(&mut self, range: &KeyRange) -> Result<usize, Stop> {
+    pub(super) fn delete_range(&mut self, range: &KeyRange) -> Result<usize, EarlyExit> {
         let mut doomed = Vec::new();
         self.look(|view| {
             view.walk(range, view.state.revision, Order::Ascending, &mut |key, record| {
@@ -158,7 +158,7 @@ impl<'a> Writer<'a> {
         if head.mod_revision == revision {
             // This revision also put the key. Keep that value with the put, or its event would lose
             // it.
-            let record = self.get(&key)?.map(Found::into_bytes).unwrap_or_default();
+            let record = self.get(&key)?.map(FoundValue::into_bytes).unwrap_or_default();
             self.deleted_puts.insert(key.clone(), record);
             replaced_bytes = 0;
             self.store.delete(present.as_slice())?;
@@ -167,7 +167,7 @@ impl<'a> Writer<'a> {
         }
         self.move_lease(&key, head.lease, 0)?;
         self.state.keys -= 1;
-        self.pending.push(Pending { action: Action::Deleted, key, replaced_bytes });
+        self.pending.push(PendingChange { action: Action::Deleted, key, replaced_bytes });
         Ok(())
     }
 
@@ -192,7 +192,7 @@ impl<'a> Writer<'a> {
     pub(super) fn end_revision(&mut self) -> Result<(), EngineError> {
         let count = self.pending.len();
         for (number, pending) in (0..).zip(self.pending.drain(..)) {
-            let Pending { action, key, replaced_bytes } = &pending;
+            let PendingChange { action, key, replaced_bytes } = &pending;
             // Invariant: a revision puts each key at most once.
             let record: &[u8] = match self.deleted_puts.get(key) {
                 Some(record) if !matches!(action, Action::Deleted) => record,

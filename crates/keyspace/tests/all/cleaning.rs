@@ -4,9 +4,9 @@
 use std::path::Path;
 
 use quorate_api::{OwnedArgs, Reply, command};
-use quorate_engine::testing::Attended;
+use quorate_engine::testing::ThreadedEngine;
 use quorate_engine::{DiskFactory, DiskOptions, EngineFactory};
-use quorate_keyspace::{Budget, Keyspace, Moment, ONCE_WINDOW_MS};
+use quorate_keyspace::{Budget, EntryStamp, Keyspace, ONCE_WINDOW_MS};
 
 /// Buffers so small that all data is written to the disk.
 const SMALL: DiskOptions = DiskOptions { cache_bytes: 64 * 1024, flush_bytes: 64 * 1024 };
@@ -23,7 +23,7 @@ fn open(dir: &Path, options: DiskOptions) -> Keyspace {
         fresh.seal(b"").unwrap();
         fresh
     });
-    Keyspace::open(Box::new(Attended::inline(disk))).unwrap()
+    Keyspace::open(Box::new(ThreadedEngine::inline(disk))).unwrap()
 }
 
 fn entry<T>(
@@ -32,7 +32,7 @@ fn entry<T>(
     work: impl FnOnce(&mut Keyspace) -> T,
 ) -> T {
     let index = keyspace.applied() + 1;
-    keyspace.begin(Moment { index, timestamp_ms, seed: 0 });
+    keyspace.begin(EntryStamp { index, timestamp_ms, seed: 0 });
     let result = work(keyspace);
     keyspace.finish().unwrap();
     result
@@ -70,7 +70,7 @@ fn clean(keyspace: &mut Keyspace, now_ms: u64) -> u64 {
             now_ms,
             EXPIRE_MAX,
             CLEAR_MAX,
-            quorate_keyspace::Indexing::default(),
+            quorate_keyspace::IndexingLimits::default(),
         );
         keyspace.hold(fetched).unwrap();
         entry(keyspace, now_ms, |keyspace| keyspace.housekeep(EXPIRE_MAX, CLEAR_MAX).unwrap());

@@ -4,9 +4,9 @@
 use std::path::Path;
 
 use quorate_api::{OwnedArgs, Spec, command};
-use quorate_engine::testing::Attended;
+use quorate_engine::testing::ThreadedEngine;
 use quorate_engine::{DiskFactory, DiskOptions, EngineFactory, Prefetch};
-use quorate_keyspace::{Access, Keyspace, Moment, leaves_keys_known};
+use quorate_keyspace::{Access, EntryStamp, Keyspace, leaves_keys_known};
 
 /// A cache that fits the plain-record marks of a few hundred keys, but hardly any record.
 const SMALL: DiskOptions = DiskOptions { cache_bytes: 64 * 1024, flush_bytes: 64 * 1024 };
@@ -179,7 +179,7 @@ fn apply(keyspace: &mut Keyspace, words: &[&str]) {
 fn apply_in(keyspace: &mut Keyspace, db: u8, words: &[&str]) {
     let (spec, args) = parsed(words);
     let index = keyspace.applied() + 1;
-    keyspace.begin(Moment { index, timestamp_ms: 1000 + index, seed: 0 });
+    keyspace.begin(EntryStamp { index, timestamp_ms: 1000 + index, seed: 0 });
     keyspace.apply(db, spec, args.as_args()).unwrap();
     keyspace.finish().unwrap();
 }
@@ -206,7 +206,7 @@ fn needs(keyspace: &Keyspace, words: &[&str]) -> Vec<Prefetch> {
 fn cold(dir: &Path) -> Keyspace {
     let mut disk = DiskFactory::new(SMALL).fresh(dir).unwrap();
     disk.seal(b"").unwrap();
-    let mut keyspace = Keyspace::open(Box::new(Attended::inline(disk))).unwrap();
+    let mut keyspace = Keyspace::open(Box::new(ThreadedEngine::inline(disk))).unwrap();
     let value = "v".repeat(900);
     for n in 0..KEYS {
         let key = format!("k{n}");
@@ -284,7 +284,7 @@ fn a_read_after_a_write_in_the_same_entry_finds_its_key_in_memory() {
             keyspace.admit(fetch.run().into());
         }
         let index = keyspace.applied() + 1;
-        keyspace.begin(Moment { index, timestamp_ms: 1000 + index, seed: 0 });
+        keyspace.begin(EntryStamp { index, timestamp_ms: 1000 + index, seed: 0 });
         keyspace.apply(0, spec, args).unwrap();
         let before = keyspace.engine().stats().waited_reads;
         for at in spec.key_positions(args) {

@@ -13,7 +13,7 @@ use quorate_api::Spec;
 use quorate_api::command::{self, Flags};
 
 use self::counting::Cost;
-use self::data::Data;
+use self::data::Fixture;
 
 /// How many elements the collections have. Both sorted sets have fences.
 const FEW: u64 = 2_500;
@@ -66,7 +66,7 @@ fn fits(growth: &str, few: Cost, many: Cost) -> bool {
 
 #[test]
 fn no_command_costs_more_with_more_data_than_its_case_says() {
-    let mut sizes = [FEW, MANY].map(Data::new);
+    let mut sizes = [FEW, MANY].map(Fixture::new);
     let mut wrong = Vec::new();
     for Case { growth, setup, commands } in cases() {
         let [few, many] = sizes.each_mut().map(|data| data.costs(&setup, &commands));

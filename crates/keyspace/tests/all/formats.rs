@@ -5,7 +5,7 @@
 
 use quorate_api::{OwnedArgs, Reply, Spec, command};
 use quorate_engine::MemoryEngine;
-use quorate_keyspace::{Budget, CLUSTER_FORMAT, Keyspace, Moment};
+use quorate_keyspace::{Budget, CLUSTER_FORMAT, EntryStamp, Keyspace};
 
 /// Commands whose replies are the same in both formats. `#n` is a number below n, `@n` a text of up
 /// to n bytes, and a slash separates choices.
@@ -69,9 +69,9 @@ const OTHERS: &[&str] = &[
     "MEMORY USAGE s/l/x/h SAMPLES #3",
 ];
 
-struct Dice(u64);
+struct TestRng(u64);
 
-impl Dice {
+impl TestRng {
     fn below(&mut self, bound: usize) -> usize {
         self.0 = self.0.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
         usize::try_from(self.0 >> 33).unwrap() % bound
@@ -101,7 +101,7 @@ impl Dice {
 
 fn begin(keyspace: &mut Keyspace) {
     let index = keyspace.applied() + 1;
-    keyspace.begin(Moment { index, timestamp_ms: 20 * index, seed: index });
+    keyspace.begin(EntryStamp { index, timestamp_ms: 20 * index, seed: index });
 }
 
 fn in_format(format: u8) -> Keyspace {
@@ -114,10 +114,10 @@ fn in_format(format: u8) -> Keyspace {
 
 #[test]
 fn in_format_2_idempotent_requests_produce_the_digest_of_version_0_2_0() {
-    let (mut keyspace, mut dice, mut sequence) = (in_format(2), Dice(1), 0);
+    let (mut keyspace, mut rng, mut sequence) = (in_format(2), TestRng(1), 0);
     for _ in 0..600 {
         begin(&mut keyspace);
-        for (spec, args) in dice.entry(&[SAME, OTHERS].concat()) {
+        for (spec, args) in rng.entry(&[SAME, OTHERS].concat()) {
             let reply = keyspace.apply(0, spec, args.as_args()).unwrap();
             sequence += 1;
             keyspace.once_after(b"client", sequence, 0, &reply).unwrap();
@@ -129,9 +129,9 @@ fn in_format_2_idempotent_requests_produce_the_digest_of_version_0_2_0() {
 
 #[test]
 fn both_formats_give_the_same_replies_directly_and_in_a_dry_run() {
-    let (mut keyspaces, mut dice) = ([in_format(2), in_format(3)], Dice(2));
+    let (mut keyspaces, mut rng) = ([in_format(2), in_format(3)], TestRng(2));
     for nth in 0..400 {
-        let entry = dice.entry(SAME);
+        let entry = rng.entry(SAME);
         let run = |keyspace: &mut Keyspace| {
             begin(keyspace);
             let tried = |(spec, args): &(&'static Spec, OwnedArgs)| {

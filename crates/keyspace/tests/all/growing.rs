@@ -2,9 +2,9 @@
 //! string keeps its memory address, instead of measuring time.
 
 use quorate_api::{OwnedArgs, Reply, command};
-use quorate_engine::testing::Attended;
+use quorate_engine::testing::ThreadedEngine;
 use quorate_engine::{DiskFactory, DiskOptions, Engine, EngineFactory, MemoryEngine};
-use quorate_keyspace::{Budget, CLUSTER_FORMAT, Keyspace, Moment, Read};
+use quorate_keyspace::{Budget, CLUSTER_FORMAT, EntryStamp, Keyspace, Read};
 
 const START_BYTES: usize = 1_000_000;
 const CHANGES: usize = 1_000;
@@ -13,7 +13,7 @@ fn apply(keyspace: &mut Keyspace, words: &[&str]) -> Reply {
     let args = OwnedArgs::new(words);
     let spec = command::lookup(args.as_args().at(0)).unwrap();
     let index = keyspace.applied() + 1;
-    keyspace.begin(Moment { index, timestamp_ms: 1_000, seed: 0 });
+    keyspace.begin(EntryStamp { index, timestamp_ms: 1_000, seed: 0 });
     let reply = keyspace.apply(0, spec, args.as_args()).unwrap();
     keyspace.finish().unwrap();
     reply
@@ -36,7 +36,7 @@ fn moves(
     change: impl Fn(&mut Keyspace, &mut Vec<u8>),
 ) -> usize {
     let mut keyspace = Keyspace::open(engine).unwrap();
-    keyspace.begin(Moment { index: 1, timestamp_ms: 1_000, seed: 0 });
+    keyspace.begin(EntryStamp { index: 1, timestamp_ms: 1_000, seed: 0 });
     keyspace.system_put(CLUSTER_FORMAT, vec![format].into()).unwrap();
     keyspace.finish().unwrap();
     let mut expected = vec![b'a'; START_BYTES];
@@ -56,7 +56,7 @@ fn on_both_engines(format: u8, change: impl Fn(&mut Keyspace, &mut Vec<u8>)) {
     let options = DiskOptions { cache_bytes: 1 << 20, flush_bytes: 64 << 20 };
     let disk = DiskFactory::new(options).fresh(dir.path()).unwrap();
     let engines: [Box<dyn Engine>; 2] =
-        [Box::new(MemoryEngine::new()), Box::new(Attended::inline(disk))];
+        [Box::new(MemoryEngine::new()), Box::new(ThreadedEngine::inline(disk))];
     for engine in engines {
         let moves = moves(engine, format, &change);
         assert!(moves < 10, "it was copied {moves} times");

@@ -24,11 +24,11 @@ use std::time::Duration;
 
 use quorate_api::command::Flags;
 use quorate_api::{Spec, command};
-use quorate_engine::testing::{Attended, MirrorEngine};
+use quorate_engine::testing::{MirrorEngine, ThreadedEngine};
 use quorate_engine::{
     DiskFactory, DiskOptions, Engine, EngineError, EngineFactory, MemoryEngine, Reader as _,
 };
-use quorate_keyspace::{Access, Budget, CLUSTER_FORMAT, Keyspace, Moment, Read, WatchRef};
+use quorate_keyspace::{Access, Budget, CLUSTER_FORMAT, EntryStamp, Keyspace, Read, WatchRef};
 
 use self::arguments::call;
 
@@ -46,9 +46,9 @@ const UPGRADE_INDEX: u64 = 100;
 /// Commands that empty or scan everything are rare.
 const RARE: [&str; 4] = ["FLUSHDB", "FLUSHALL", "SWAPDB", "KEYS"];
 
-struct Dice(u64);
+struct TestRng(u64);
 
-impl Dice {
+impl TestRng {
     fn roll(&mut self) -> u64 {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mut mixed = self.0;
@@ -138,11 +138,11 @@ fn is_of_keys(spec: &Spec) -> bool {
 }
 
 /// One of the commands that touch keys.
-fn any_command(writes: bool, dice: &mut Dice) -> &'static Spec {
+fn any_command(writes: bool, rng: &mut TestRng) -> &'static Spec {
     let all: Vec<_> = command::all().filter(|spec| is_of_keys(spec)).collect();
     loop {
-        let spec = all[dice.index(all.len())];
-        let rare = RARE.contains(&spec.name) && dice.below(40) > 0;
+        let spec = all[rng.index(all.len())];
+        let rare = RARE.contains(&spec.name) && rng.below(40) > 0;
         if spec.is_write() == writes && !rare {
             return spec;
         }
@@ -154,14 +154,14 @@ fn timestamp_of(index: u64) -> u64 {
 }
 
 /// A transaction that watches a key.
-fn transact(keyspace: &mut Keyspace, db: u8, index: u64, dice: &mut Dice) -> quorate_api::Reply {
-    let key = dice.key();
-    let watch = WatchRef { db, key: &key, revision: 0, seen: dice.below(index << 20) };
+fn transact(keyspace: &mut Keyspace, db: u8, index: u64, rng: &mut TestRng) -> quorate_api::Reply {
+    let key = rng.key();
+    let watch = WatchRef { db, key: &key, revision: 0, seen: rng.below(index << 20) };
     let now_ms = timestamp_of(index);
     let calls: Vec<_> = (0..3)
         .map(|_| {
-            let spec = any_command(true, dice);
-            (spec, call(spec, now_ms, dice))
+            let spec = any_command(true, rng);
+            (spec, call(spec, now_ms, rng))
         })
         .collect();
     let calls = calls.iter().map(|(spec, args)| (db, *spec, args.as_args()));
@@ -170,24 +170,24 @@ fn transact(keyspace: &mut Keyspace, db: u8, index: u64, dice: &mut Dice) -> quo
 
 /// Applies entry `index` of `seed`: the same on every engine.
 fn apply(keyspace: &mut Keyspace, seed: u64, index: u64) {
-    let mut dice = Dice(seed ^ index.wrapping_mul(0x2545_f491_4f6c_dd1d));
+    let mut rng = TestRng(seed ^ index.wrapping_mul(0x2545_f491_4f6c_dd1d));
     let now_ms = timestamp_of(index);
-    keyspace.begin(Moment { index, timestamp_ms: now_ms, seed: dice.roll() });
+    keyspace.begin(EntryStamp { index, timestamp_ms: now_ms, seed: rng.roll() });
     if index == UPGRADE_INDEX {
         keyspace.system_put(CLUSTER_FORMAT, vec![3].into()).unwrap();
     }
-    for _ in 0..=dice.below(12) {
-        let db = u8::try_from(dice.below(3)).unwrap();
-        let (client, sequence) = (format!("client{}", dice.below(5)), dice.below(50));
-        let named = dice.below(10) == 0;
+    for _ in 0..=rng.below(12) {
+        let db = u8::try_from(rng.below(3)).unwrap();
+        let (client, sequence) = (format!("client{}", rng.below(5)), rng.below(50));
+        let named = rng.below(10) == 0;
         if named && keyspace.once_before(client.as_bytes(), sequence, 7).unwrap().is_some() {
             continue;
         }
-        let reply = if dice.below(10) == 0 {
-            transact(keyspace, db, index, &mut dice)
+        let reply = if rng.below(10) == 0 {
+            transact(keyspace, db, index, &mut rng)
         } else {
-            let spec = any_command(dice.below(8) > 0, &mut dice);
-            keyspace.apply(db, spec, call(spec, now_ms, &mut dice).as_args()).unwrap()
+            let spec = any_command(rng.below(8) > 0, &mut rng);
+            keyspace.apply(db, spec, call(spec, now_ms, &mut rng).as_args()).unwrap()
         };
         if named {
             keyspace.once_after(client.as_bytes(), sequence, 7, &reply).unwrap();
@@ -196,7 +196,10 @@ fn apply(keyspace: &mut Keyspace, seed: u64, index: u64) {
     if index.is_multiple_of(5) {
         keyspace.housekeep(64, 256).unwrap();
         keyspace
-            .update_indexes(quorate_keyspace::Indexing { records_max: 64, ..Default::default() })
+            .update_indexes(quorate_keyspace::IndexingLimits {
+                records_max: 64,
+                ..Default::default()
+            })
             .unwrap();
     }
     keyspace.finish().unwrap();
@@ -204,10 +207,10 @@ fn apply(keyspace: &mut Keyspace, seed: u64, index: u64) {
 
 /// Executes a random read as a node does: from memory if possible, and otherwise from a frozen
 /// state.
-fn read(keyspace: &mut Keyspace, dice: &mut Dice) {
+fn read(keyspace: &mut Keyspace, rng: &mut TestRng) {
     let now_ms = keyspace.timestamp_ms();
-    let spec = any_command(false, dice);
-    let (db, args) = (u8::try_from(dice.below(3)).unwrap(), call(spec, now_ms, dice));
+    let spec = any_command(false, rng);
+    let (db, args) = (u8::try_from(rng.below(3)).unwrap(), call(spec, now_ms, rng));
     let answer = match keyspace.read(&Budget::of_a_turn(), now_ms, db, spec, args.as_args()) {
         Err(EngineError::Deferred(_)) => {
             let frozen = keyspace.freeze();
@@ -221,12 +224,12 @@ fn read(keyspace: &mut Keyspace, dice: &mut Dice) {
 }
 
 /// Prefetches the records of some random writes, as a node does.
-fn read_ahead(keyspace: &mut Keyspace, dice: &mut Dice) {
+fn read_ahead(keyspace: &mut Keyspace, rng: &mut TestRng) {
     let now_ms = keyspace.timestamp_ms();
     let mut needs = Vec::new();
-    for _ in 0..=dice.below(4) {
-        let (db, spec) = (u8::try_from(dice.below(3)).unwrap(), any_command(true, dice));
-        let args = call(spec, now_ms, dice);
+    for _ in 0..=rng.below(4) {
+        let (db, spec) = (u8::try_from(rng.below(3)).unwrap(), any_command(true, rng));
+        let args = call(spec, now_ms, rng);
         let args = args.as_args();
         for at in spec.key_positions(args) {
             keyspace.add_needs_of(&Access::Key { db, command: spec.id, args, at }, &mut needs);
@@ -234,7 +237,7 @@ fn read_ahead(keyspace: &mut Keyspace, dice: &mut Dice) {
     }
     let Some(fetch) = keyspace.fetch(&needs) else { return };
     let read = fetch.run().into();
-    if dice.below(2) == 0 {
+    if rng.below(2) == 0 {
         keyspace.admit(read);
     } else {
         keyspace.hold(read).unwrap();
@@ -268,7 +271,7 @@ fn mirrored(dir: &Path, seed: u64) -> (Keyspace, u64) {
         fresh
     });
     let applied = disk.applied();
-    let mirror = MirrorEngine::new(Attended::threaded(disk), replayed(seed, applied));
+    let mirror = MirrorEngine::new(ThreadedEngine::threaded(disk), replayed(seed, applied));
     (Keyspace::open(Box::new(mirror)).unwrap(), applied)
 }
 
@@ -276,20 +279,20 @@ fn mirrored(dir: &Path, seed: u64) -> (Keyspace, u64) {
 fn live(dir: &Path, seed: u64) {
     let (mut keyspace, applied) = mirrored(dir, seed);
     println!("opened at {applied}");
-    let mut dice = Dice(seed ^ applied);
+    let mut rng = TestRng(seed ^ applied);
     for index in applied + 1.. {
-        if dice.below(2) == 0 {
-            read_ahead(&mut keyspace, &mut dice);
+        if rng.below(2) == 0 {
+            read_ahead(&mut keyspace, &mut rng);
         }
-        let copy = if dice.below(8) == 0 { keyspace.read_only_copy() } else { None };
+        let copy = if rng.below(8) == 0 { keyspace.read_only_copy() } else { None };
         apply(&mut keyspace, seed, index);
         keyspace.release();
         if let Some(mut copy) = copy {
             assert_eq!(copy.applied(), index - 1);
-            (0..4).for_each(|_| read(&mut copy, &mut dice));
+            (0..4).for_each(|_| read(&mut copy, &mut rng));
         }
-        for _ in 0..dice.below(6) {
-            read(&mut keyspace, &mut dice);
+        for _ in 0..rng.below(6) {
+            read(&mut keyspace, &mut rng);
         }
         keyspace.engine_mut().maintain(64);
         if index.is_multiple_of(64) {
@@ -304,7 +307,7 @@ fn number_of(variable: &str, default: u64) -> u64 {
 
 /// Runs a child process for a while and kills it. Returns the last index that the child reported as
 /// durable.
-fn one_life(dir: &Path, seed: u64, durable: u64, dice: &mut Dice) -> u64 {
+fn one_life(dir: &Path, seed: u64, durable: u64, rng: &mut TestRng) -> u64 {
     let mut child = Command::new(std::env::current_exe().unwrap())
         .args([
             "--exact",
@@ -318,7 +321,7 @@ fn one_life(dir: &Path, seed: u64, durable: u64, dice: &mut Dice) -> u64 {
         .unwrap();
     // Kill the child shortly after this many reports, so that a flush, a compaction or neither is
     // in progress.
-    let (reports, mut told, mut until) = (1 + dice.below(12), 0, durable);
+    let (reports, mut told, mut until) = (1 + rng.below(12), 0, durable);
     let mut lines = std::io::BufReader::new(child.stdout.take().unwrap()).lines();
     while told < reports {
         let Some(line) = lines.next() else {
@@ -337,7 +340,7 @@ fn one_life(dir: &Path, seed: u64, durable: u64, dice: &mut Dice) -> u64 {
             _ => {}
         }
     }
-    std::thread::sleep(Duration::from_micros(dice.below(30_000)));
+    std::thread::sleep(Duration::from_micros(rng.below(30_000)));
     child.kill().unwrap();
     child.wait().unwrap();
     until
@@ -352,10 +355,10 @@ fn the_disk_engine_is_the_memory_engine_through_any_number_of_kills() {
     let lives = number_of(LIVES, LIVES_DEFAULT);
     println!("{SEED}={seed} {LIVES}={lives} cargo test -p quorate-keyspace --test all mirror");
     let dir = tempfile::tempdir().unwrap();
-    let mut dice = Dice(seed);
+    let mut rng = TestRng(seed);
     let mut durable = 0;
     for _ in 0..lives {
-        durable = one_life(dir.path(), seed, durable, &mut dice);
+        durable = one_life(dir.path(), seed, durable, &mut rng);
     }
     let (_, applied) = mirrored(dir.path(), seed);
     println!("{lives} lives: entry {durable} was durable, the last kill left {applied}");
@@ -366,7 +369,7 @@ fn the_disk_engine_is_the_memory_engine_through_any_number_of_kills() {
 fn every_command_that_touches_keys_has_arguments_here() {
     for spec in command::all().filter(|spec| is_of_keys(spec)) {
         for seed in 0..50 {
-            let args = call(spec, timestamp_of(1), &mut Dice(seed));
+            let args = call(spec, timestamp_of(1), &mut TestRng(seed));
             assert!(spec.arity_fits(args.as_args().len()), "{}", spec.name);
         }
     }

@@ -12,7 +12,7 @@ use std::time::Duration;
 use quorate_api::limits::LEASE_STEP_MS_MAX;
 use quorate_api::{CommandId, OwnedCall, Reply};
 use quorate_consensus::RATE_BOUND_PERCENT;
-use quorate_consensus::planted::{self, Planted};
+use quorate_consensus::planted::{self, PlantedBug};
 use quorate_env::Mono;
 use quorate_replica::Replica;
 
@@ -54,7 +54,7 @@ impl LeaseClock {
             self.observed = None;
         } else if self.observed.is_none_or(|(clock_ms, _)| clock_ms != state.lease_clock_ms) {
             let observed_at = match self.observed {
-                Some((_, previous)) if planted::is(Planted::LeaseClockCountsAgain) => previous,
+                Some((_, previous)) if planted::is(PlantedBug::LeaseClockCountsAgain) => previous,
                 _ => replica.now(),
             };
             self.observed = Some((state.lease_clock_ms, observed_at));

@@ -22,7 +22,7 @@ mod tests;
 use std::task::Context;
 
 use bytes::Bytes;
-use quorate_api::channels::Told;
+use quorate_api::channels::PubSubReply;
 use quorate_api::{Message, Topic};
 use quorate_consensus::NodeId;
 use quorate_consensus::codec::put_varint;
@@ -31,7 +31,7 @@ use quorate_replica::Replica;
 use quorate_replica::frames::{Frame, put_topic};
 
 use self::hub::SubscriptionUpdates;
-use self::losses::Losses;
+use self::losses::DropCounts;
 use crate::context::local::LocalNode;
 
 pub(crate) use self::hub::Hub;
@@ -76,7 +76,7 @@ impl Hub {
             return root.enqueue(message);
         }
         let response = self.send(message, &forwarder(replica));
-        if matches!(response, Told::Now(Err(_))) {
+        if matches!(response, PubSubReply::Now(Err(_))) {
             self.count_dropped(None);
         }
     }
@@ -123,7 +123,7 @@ impl Hub {
 }
 
 /// Returns a function that forwards a published message to the other members.
-fn forwarder(replica: &Replica) -> impl Fn(&Message, &mut Losses) {
+fn forwarder(replica: &Replica) -> impl Fn(&Message, &mut DropCounts) {
     move |message, losses| {
         let frame = Frame::Publish { message: message.clone() };
         for node in other_members(replica) {

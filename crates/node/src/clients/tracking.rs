@@ -16,9 +16,9 @@ use std::rc::Rc;
 
 use bytes::Bytes;
 use quorate_api::Error;
-use quorate_api::tracking::{Invalidation, Invalidations, TRACKED_BYTES_MAX, TrackingFigures};
-use quorate_consensus::ReplicaResourceShare;
-use quorate_consensus::planted::{self, Planted};
+use quorate_api::tracking::{Invalidation, Invalidations, TRACKED_BYTES_MAX, TrackingStats};
+use quorate_consensus::ResourceShare;
+use quorate_consensus::planted::{self, PlantedBug};
 use quorate_env::Mono;
 use quorate_keyspace::{Change, KeyChange};
 use quorate_replica::Replica;
@@ -53,9 +53,9 @@ struct LimitExceeded;
 
 /// Counts the key lookups and invalidation deliveries of the current event loop iteration.
 #[derive(Clone, Copy, Default)]
-struct Steps(usize);
+struct StepCounter(usize);
 
-impl Steps {
+impl StepCounter {
     fn spend(&mut self, steps: usize) -> Result<(), LimitExceeded> {
         self.0 += steps;
         if self.0 > STEPS_MAX { Err(LimitExceeded) } else { Ok(()) }
@@ -65,7 +65,7 @@ impl Steps {
 /// The invalidation work done in the current event loop iteration.
 #[derive(Clone, Copy, Default)]
 struct Iteration {
-    steps: Steps,
+    steps: StepCounter,
     /// All client caches were invalidated in this event loop iteration. Connections run only
     /// between iterations, so later changes in the same iteration have nothing to invalidate.
     has_invalidated_all: bool,
@@ -90,10 +90,10 @@ pub(crate) struct Tracking {
 }
 
 impl Tracking {
-    pub(crate) fn figures(&self) -> TrackingFigures {
+    pub(crate) fn figures(&self) -> TrackingStats {
         let keys = self.table.keys();
         let items = self.table.items();
-        TrackingFigures { keys, items, prefixes: self.prefixes.len() }
+        TrackingStats { keys, items, prefixes: self.prefixes.len() }
     }
 
     /// Sets the maximum number of tracked keys. With 0, only the memory limit applies.
@@ -104,9 +104,9 @@ impl Tracking {
     /// Limits this member's tracking memory to `share` of the node's limits. A shard's prefix limit
     /// is not reduced: only the root group can reject a client's prefixes, so a shard must accept
     /// every prefix that a root group member has accepted, possibly under a larger share.
-    pub(crate) fn keep_to(&mut self, share: ReplicaResourceShare, is_shard: bool) {
+    pub(crate) fn keep_to(&mut self, share: ResourceShare, is_shard: bool) {
         self.table.bytes_max = share.of(TRACKED_BYTES_MAX);
-        self.prefixes.share = if is_shard { ReplicaResourceShare::WHOLE } else { share };
+        self.prefixes.share = if is_shard { ResourceShare::WHOLE } else { share };
     }
 
     pub(crate) fn register(&mut self, queue: Rc<Invalidations>) -> ClientId {
@@ -178,7 +178,7 @@ impl Tracking {
             return;
         }
         let is_ignored = |change: &Change| {
-            planted::is(Planted::SnapshotKeepsCaches) && *change == Change::Snapshot
+            planted::is(PlantedBug::SnapshotKeepsCaches) && *change == Change::Snapshot
         };
         let affects_all_keys =
             changed.changes.iter().any(|change| change.concerns_any_key() && !is_ignored(change));
@@ -242,7 +242,7 @@ impl Tracking {
             return replica.record_all_changes(false);
         }
         let freshness = self.freshness.get_or_insert_with(|| Freshness::new(replica));
-        let is_behind = !freshness.check(replica) && !planted::is(Planted::CutOffKeepsCaches);
+        let is_behind = !freshness.check(replica) && !planted::is(PlantedBug::CutOffKeepsCaches);
         if is_behind && !self.is_behind {
             tracing::info!("this node may have missed writes: its clients drop their caches");
             self.invalidate_all();

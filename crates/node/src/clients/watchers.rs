@@ -24,7 +24,7 @@ use std::time::Duration;
 use quorate_api::acl::Users;
 use quorate_api::versioned::{KeyRange, RangeRequest, Refusal, Request};
 use quorate_api::{CommandId, Figures, command};
-use quorate_keyspace::Spent;
+use quorate_keyspace::WorkDone;
 use quorate_replica::Replica;
 
 use self::interval::Interval;
@@ -178,9 +178,9 @@ impl Watchers {
     }
 
     /// Returns the work done for watchers in this event loop iteration.
-    pub(crate) fn spent(&self) -> Spent {
+    pub(crate) fn spent(&self) -> WorkDone {
         let steps = self.table.steps as u64;
-        Spent { records: steps, excess: steps }
+        WorkDone { records: steps, excess: steps }
     }
 
     /// Resets the work budget at the end of an event loop iteration, before the watch streams run.

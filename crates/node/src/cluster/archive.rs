@@ -22,8 +22,10 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_api::backup::archive::{ArchiveCounts, ArchiveStatus, Errand, Gap, Point};
-use quorate_api::backup::{History, Restorable, Schedule, Success};
+use quorate_api::backup::archive::{
+    ArchiveCounts, ArchiveStatus, Gap, RecoveryPoint, UploadRequest,
+};
+use quorate_api::backup::{History, RecoveryStart, Schedule, Success};
 use quorate_consensus::peers::LinkKind;
 use quorate_consensus::{Index, NodeId};
 use quorate_env::Mono;
@@ -34,11 +36,11 @@ use tokio::sync::{Notify, mpsc};
 
 pub(crate) use self::coverage::Coverage;
 use self::coverage::NO_ARCHIVE;
-use self::marks::Marks;
+use self::marks::CutPoints;
 use self::report::{Activity, Progress, Report};
-use self::shortfall::Shortfall;
+use self::shortfall::GapTimer;
 use crate::cluster::health::gossip_interval::GossipInterval;
-use crate::cluster::membership::stalls::Stalls;
+use crate::cluster::membership::stalls::StallDetector;
 use crate::cluster::reports::Table;
 use crate::context::local::LocalNode;
 
@@ -83,7 +85,7 @@ pub(crate) struct FailedAttempt {
 #[derive(Debug, Default)]
 pub(crate) struct LocationState {
     pub(crate) progress: Progress,
-    pub(crate) marks: Marks,
+    pub(crate) marks: CutPoints,
     /// The latest report from each other member, and when the report arrived.
     reports: BTreeMap<NodeId, (Mono, Report)>,
     /// The index of the last archived entry, as verified by this member's own listing or upload.
@@ -94,7 +96,7 @@ pub(crate) struct LocationState {
     /// Since when the next entry to archive has been missing from the logs of all reporting
     /// members.
     missing_since: Option<Mono>,
-    pub(crate) shortfall: Shortfall,
+    pub(crate) shortfall: GapTimer,
 }
 
 #[derive(Debug, Default)]
@@ -107,7 +109,7 @@ pub(crate) struct Archive {
     pub(crate) wakeup: Rc<Notify>,
     /// Sends I/O requests to the task that accesses the backup location. `None` until this member's
     /// upload task has started.
-    pub(crate) errands: Option<mpsc::Sender<Errand>>,
+    pub(crate) errands: Option<mpsc::Sender<UploadRequest>>,
     /// When this member last sent its archive report, and the activity that it reported.
     pub(crate) last_report: Option<(Mono, Activity)>,
     last_report_bytes: Bytes,
@@ -136,7 +138,7 @@ fn last_backup<'a>(history: &'a History, schedule: &Schedule) -> Option<&'a Succ
 
 /// Returns the log index of the last successful backup in the configured location, and the
 /// restorable range of the archive that was recorded with that backup.
-fn recorded_backup(local: &LocalNode, replica: &Replica) -> Option<(u64, Option<Restorable>)> {
+fn recorded_backup(local: &LocalNode, replica: &Replica) -> Option<(u64, Option<RecoveryStart>)> {
     let history = local.backup_history(replica);
     let last = last_backup(&history, local.config.backups.as_ref()?)?;
     Some((last.index, history.restorable))
@@ -187,7 +189,7 @@ impl Archive {
         replica: &Replica,
         gossip_interval: &GossipInterval,
         table: &Table,
-        stalls: &Stalls,
+        stalls: &StallDetector,
     ) {
         if replica.group().is_none() {
             return;
@@ -365,8 +367,8 @@ impl Archive {
         let overdue_after = self.setting?.overdue_after();
         let now = replica.now();
         let Progress { reach, settled, by } = self.state.progress;
-        let last =
-            last_backup(history, schedule).map(|it| Point { index: it.index, at_ms: it.at_ms });
+        let last = last_backup(history, schedule)
+            .map(|it| RecoveryPoint { index: it.index, at_ms: it.at_ms });
         let oldest = last.and(history.restorable).map(|restorable| restorable.from);
         let restorable = reach.and_then(|reach| {
             let from = oldest.into_iter().chain(last).find(|it| it.index >= reach.missing.last)?;

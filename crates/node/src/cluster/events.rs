@@ -15,12 +15,12 @@ use std::time::Duration;
 use quorate_api::{AdminReply, Event, EventKind, EventPlace};
 use quorate_consensus::{CommittedEntry, EntryBody, Index, MembershipConfig, NodeId};
 use quorate_env::Mono;
-use quorate_replica::effects::AppliedFlushOrSwap;
+use quorate_replica::effects::AppliedFlush;
 use quorate_replica::members::{ConfChangeMetadata, DesiredRole, Member, Members};
 use quorate_replica::{ClusterState, Replica};
 use tokio::sync::oneshot;
 
-use self::flushes::Flushes;
+use self::flushes::FlushLimiter;
 use self::shard_events::ShardEventQueue;
 use crate::context::local::LocalNode;
 use crate::context::outcome::Outcome;
@@ -53,7 +53,7 @@ pub(crate) struct Events {
     readers: Vec<Reader>,
     /// The leader that the last leader change event reported.
     leader: Option<NodeId>,
-    flushes: Flushes,
+    flushes: FlushLimiter,
     pub(crate) for_root: ShardEventQueue,
 }
 
@@ -159,7 +159,7 @@ impl Events {
         if let Some(current) = replica.layout() {
             found.extend(layout::differences(&before.layout.clone().unwrap_or_default(), current));
         }
-        for Difference { kind, member, text } in found {
+        for TopologyChange { kind, member, text } in found {
             self.tell(local, kind, index, &member, text);
         }
         let policy = replica.members().policy();
@@ -214,7 +214,7 @@ impl Events {
 
     /// Emits an event for a FLUSHALL, FLUSHDB or SWAPDB. Above the rate limit, the event is
     /// delayed, and only the largest of the delayed flushes is reported.
-    pub(crate) fn tell_of_flush(&mut self, local: &LocalNode, flushed: AppliedFlushOrSwap) {
+    pub(crate) fn tell_of_flush(&mut self, local: &LocalNode, flushed: AppliedFlush) {
         self.flushes.add(flushed, local.identity.shard);
         self.emit_due_flush(local, local.now());
     }
@@ -274,7 +274,7 @@ impl Events {
 
 /// One change to the membership or the shard layout, to be reported as an event.
 #[derive(Clone, Debug, PartialEq, Eq)]
-struct Difference {
+struct TopologyChange {
     kind: EventKind,
     member: String,
     text: String,
@@ -284,10 +284,10 @@ struct Difference {
 fn differences(
     (before, voters_before): (&Members, &MembershipConfig),
     (after, voters_after): (&Members, &MembershipConfig),
-) -> Vec<Difference> {
+) -> Vec<TopologyChange> {
     let mut found = Vec::new();
     let mut record = |kind, member: &Member, text: String| {
-        found.push(Difference { kind, member: member.name.clone(), text });
+        found.push(TopologyChange { kind, member: member.name.clone(), text });
     };
     for (node, member) in after.iter() {
         let name = &member.name;

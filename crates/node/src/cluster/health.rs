@@ -17,7 +17,7 @@ pub(crate) mod split_brain;
 use crate::cluster::archive::Archive;
 use crate::cluster::health::alarms::Alarms;
 use crate::cluster::health::cross_slot_file::CrossSlotFile;
-use crate::cluster::health::disk::DiskWatch;
+use crate::cluster::health::disk::DiskMonitor;
 use crate::cluster::health::failure_detector::FailureDetector;
 use crate::cluster::health::gossip::Gossip;
 use crate::cluster::health::gossip_interval::GossipInterval;
@@ -34,7 +34,7 @@ pub(crate) struct Health {
     pub(crate) archive: Archive,
     pub(crate) cross_slot_file: CrossSlotFile,
     pub(crate) gossip: Gossip,
-    pub(crate) disk: DiskWatch,
+    pub(crate) disk: DiskMonitor,
     pub(crate) detector: FailureDetector,
     pub(crate) isolation: Isolation,
     pub(crate) rejected_join: RejectedJoin,

@@ -31,7 +31,7 @@ use crate::clients::pubsub::Hub;
 use crate::cluster::events::Events;
 use crate::cluster::health::gossip::Gossip;
 use crate::cluster::membership::addresses::AddressBook;
-use crate::cluster::membership::departure::Departure;
+use crate::cluster::membership::departure::VoterRemoval;
 use crate::cluster::membership::duplicates::DuplicateDetector;
 use crate::cluster::membership::formats::MemberFormats;
 use crate::cluster::membership::healing::ManualTransfer;
@@ -71,7 +71,7 @@ pub(crate) struct Membership {
     pub(crate) manual_transfer: ManualTransfer,
     pub(crate) zone: ZoneReporter,
     pending: Vec<PendingChange>,
-    departure: Departure,
+    departure: VoterRemoval,
 }
 
 impl Membership {

@@ -19,7 +19,7 @@ use crate::cluster::start::start_group;
 use crate::context::directories::{self, Role};
 use crate::context::identity::Identity;
 use crate::context::local::LocalNode;
-use crate::context::mailbox::{Finished, ResultSender};
+use crate::context::mailbox::{JobResult, ResultSender};
 use crate::context::rejection::PeerRejection;
 
 /// The delay before retrying a failed save of the identity file, for example on a full disk.
@@ -33,7 +33,7 @@ pub(crate) const LINGER: Duration = Duration::from_secs(1);
 const FINAL_SAVE_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// Resolves when this node has become a member, or with the reason why it could not.
-pub(crate) type Registered = oneshot::Receiver<Result<(), String>>;
+pub(crate) type JoinFuture = oneshot::Receiver<Result<(), String>>;
 
 /// Tracks the pending writes of this node's identity file.
 pub(crate) struct Registration {
@@ -76,7 +76,7 @@ impl Registration {
         &mut self,
         local: &LocalNode,
         hello: &Hello,
-    ) -> Result<Registered, String> {
+    ) -> Result<JoinFuture, String> {
         if hello.to_instance != local.identity.instance || hello.to.0 == 0 {
             return Err(PeerRejection::NotAMember.into());
         }
@@ -138,7 +138,7 @@ impl Registration {
         let role = if is_initial { Role::Initial } else { Role::Other };
         self.results.run(&*self.lane, move || {
             let saved = directories::save(&*disk, &dir, &identity, role);
-            Finished::IdentitySaved(Box::new(identity), saved)
+            JobResult::IdentitySaved(Box::new(identity), saved)
         });
     }
 
@@ -148,7 +148,7 @@ impl Registration {
         let disk = local.env.disk.clone();
         let dir = local.config.data_dir.clone();
         self.results.run(&*self.lane, move || {
-            Finished::VerdictSaved(match verdict {
+            JobResult::VerdictSaved(match verdict {
                 Some(verdict) => verdict.note(&*disk, &dir),
                 None => DivergenceVerdict::forget(&*disk, &dir),
             })

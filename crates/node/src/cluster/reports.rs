@@ -10,9 +10,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_api::Status;
-use quorate_api::backup::archive::Point;
+use quorate_api::backup::archive::RecoveryPoint;
 use quorate_api::growth::SplitProgress;
-use quorate_api::placement::MachineLoad;
+use quorate_api::placement::ReportedLoad;
 use quorate_api::shards::ShardId;
 use quorate_api::status::{MemberStatus, Role};
 use quorate_consensus::NodeId;
@@ -66,7 +66,7 @@ pub struct ArchiveRow {
     pub from_ms: u64,
     /// The archive watermark: the index of an archived entry, and a time up to which no client
     /// write has followed that entry.
-    pub end: Point,
+    pub end: RecoveryPoint,
 }
 
 impl ArchiveRow {
@@ -99,7 +99,7 @@ impl Row {
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Table {
     /// The load of each node, by node name.
-    pub loads: BTreeMap<String, MachineLoad>,
+    pub loads: BTreeMap<String, ReportedLoad>,
     /// The reported status of each shard.
     pub shards: BTreeMap<ShardId, Row>,
     /// Asks each shard's leader to [confirm](Row::confirmed) its voters after its node has applied
@@ -213,7 +213,7 @@ mod tests {
     #[test]
     fn a_follower_supplies_the_restorable_range_if_the_leader_does_not_archive() {
         let mut reports = Reports::default();
-        let end = Point { index: 5, at_ms: 8 };
+        let end = RecoveryPoint { index: 5, at_ms: 8 };
         let known = ArchiveRow { stamp_ms: 9, archived_ms: 8, from_ms: 7, end };
         let range = ArchiveRow { archived_ms: 8, from_ms: 7, ..ArchiveRow::default() };
         let without_backup = ArchiveRow { from_ms: 0, ..known };

@@ -185,9 +185,9 @@ impl Requests {
         reply_to: oneshot::Sender<Outcome>,
     ) {
         let action = match request {
-            AdminRequest::Leave { member, caution } => leave(replica, &member, caution),
+            AdminRequest::Leave { member, quorum_check } => leave(replica, &member, quorum_check),
             AdminRequest::Promote { member } => promote(replica, &member),
-            AdminRequest::Demote { member, caution } => demote(replica, &member, caution),
+            AdminRequest::Demote { member, quorum_check } => demote(replica, &member, quorum_check),
             AdminRequest::Transfer { to } => {
                 let manual = &mut membership.manual_transfer;
                 let to = to.as_deref();

@@ -4,7 +4,7 @@ use quorate_consensus::NodeId;
 use quorate_consensus::peers::ClusterId;
 use quorate_env::Mono;
 use quorate_replica::members::{DesiredRole, Member};
-use quorate_replica::presentation::{AdvertisedTopologySettings, PRESENTATION_FORMAT};
+use quorate_replica::presentation::{PRESENTATION_FORMAT, TopologySettings};
 use quorate_replica::shards::GroupShardingRole;
 use quorate_replica::{FatalError, Replica};
 
@@ -15,15 +15,15 @@ use crate::context::local::LocalNode;
 use crate::context::start_error::StartError;
 
 /// The state with which every initial member bootstraps a new cluster.
-pub(crate) struct FirstState<'a> {
+pub(crate) struct InitialState<'a> {
     pub(crate) cluster: ClusterId,
     pub(crate) members: &'a [(NodeId, Member)],
     pub(crate) format: u64,
     pub(crate) shards: Option<GroupShardingRole>,
-    pub(crate) presentation: Option<AdvertisedTopologySettings>,
+    pub(crate) presentation: Option<TopologySettings>,
 }
 
-impl<'a> FirstState<'a> {
+impl<'a> InitialState<'a> {
     /// Creates the initial state of a cluster with the number of shards configured on `local`.
     pub(crate) fn of(
         local: &LocalNode,
@@ -63,7 +63,7 @@ pub(crate) fn start_or_bootstrap(
         };
         let cluster = ClusterId(local.env.rng.next_u64() | 1);
         let members = [(NodeId(1), member)];
-        let first = FirstState::of(local, cluster, &members, local.config.formats.highest);
+        let first = InitialState::of(local, cluster, &members, local.config.formats.highest);
         bootstrap_cluster(local, replica, addresses, first, NodeId(1))?;
     }
     Ok(())
@@ -74,7 +74,7 @@ pub(crate) fn bootstrap_cluster(
     local: &mut LocalNode,
     replica: &mut Replica,
     addresses: &mut AddressBook,
-    first: FirstState<'_>,
+    first: InitialState<'_>,
     node: NodeId,
 ) -> Result<(), StartError> {
     replica

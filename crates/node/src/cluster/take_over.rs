@@ -26,7 +26,7 @@ use quorate_env::Mono;
 use quorate_replica::members::{DesiredRole, Member};
 use quorate_replica::{FatalError, Replica};
 
-use self::calls::Calls;
+use self::calls::Notifications;
 use crate::cluster::membership::addresses::AddressBook;
 use crate::cluster::registration::Registration;
 use crate::context::local::LocalNode;
@@ -111,7 +111,7 @@ enum StandbyWait {
 /// This node's state in a cluster take-over, as a member of either the old or the new cluster.
 #[derive(Debug, Default)]
 pub(crate) struct TakeOver {
-    calls: Calls,
+    calls: Notifications,
     rounds: u64,
     last_round_at: Option<Mono>,
     /// When this node learned that its cluster was taken over.

@@ -8,12 +8,12 @@ use std::sync::atomic::AtomicBool;
 
 use quorate_api::backup::Schedule;
 use quorate_api::buffers::Pool;
-use quorate_api::load::Ledger;
+use quorate_api::load::LoadByUser;
 use quorate_api::traffic::Tap;
 use quorate_api::versioned::TxnLimits;
 use quorate_api::{Consistency, EvictionPolicy};
 use quorate_consensus::peers::{Formats, NodeShardingRole, Secret};
-use quorate_consensus::{GroupId, Pace, ReplicaResourceShare};
+use quorate_consensus::{GroupId, Pace, ResourceShare};
 use quorate_engine::{DiskFactory, DiskOptions, EngineFactory, EngineKind, MemoryFactory};
 
 use quorate_replica::Settings;
@@ -168,11 +168,11 @@ pub struct Config {
     pub origin: Option<SplitOrigin>,
     /// This member's share of the resource limits of the process.
     #[doc(hidden)]
-    pub share: ReplicaResourceShare,
+    pub share: ResourceShare,
     /// A guard that counts this shard member when the process divides its resource limits, until
     /// the last clone is dropped.
     #[doc(hidden)]
-    pub counted: Option<Arc<quorate_replica::ByteTotalContribution>>,
+    pub counted: Option<Arc<quorate_replica::ByteShare>>,
     /// A hook that starts this node's shard members instead of [`Node::start_async`](crate::Node).
     /// The type belongs to the highest layer, but this crate never calls the hook.
     #[doc(hidden)]
@@ -185,7 +185,7 @@ pub struct Config {
     pub buffers: Pool,
     /// The write load by user, to which all members of this node report.
     #[doc(hidden)]
-    pub ledger: Ledger,
+    pub ledger: LoadByUser,
 }
 
 /// The cache size of a disk engine opened by an offline tool.
@@ -248,15 +248,14 @@ impl Config {
     /// Returns the log size that triggers a snapshot. A shard member uses only its share of
     /// [`Config::snapshot_log_bytes`].
     pub(crate) fn own_snapshot_log_bytes(&self) -> u64 {
-        let share =
-            if self.sharding.shard() == 0 { ReplicaResourceShare::WHOLE } else { self.share };
+        let share = if self.sharding.shard() == 0 { ResourceShare::WHOLE } else { self.share };
         share.of_u64(self.snapshot_log_bytes)
     }
 
     /// Reduces this member's resource limits to its share of a process that runs the root group and
     /// `shards` shard members.
     pub(crate) fn divide_limits(&mut self, shards: u16) {
-        self.share = ReplicaResourceShare::with_shards(shards);
+        self.share = ResourceShare::with_shards(shards);
         if let Some(part) = self.cellar.part(self.share.members()) {
             self.cellar = part;
         }
@@ -331,12 +330,12 @@ impl Config {
             front_threads: None,
             sharding: NodeShardingRole::Unsupported,
             origin: None,
-            share: ReplicaResourceShare::WHOLE,
+            share: ResourceShare::WHOLE,
             counted: None,
             shard_starter: None,
             tap: Tap::default(),
             buffers: Pool::default(),
-            ledger: Ledger::default(),
+            ledger: LoadByUser::default(),
         }
     }
 }

@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 use quorate_api::limits::MACHINE_SHARDS_MAX;
 use quorate_api::shards::ShardId;
 use quorate_consensus::peers::{ClusterId, NodeShardingRole};
-use quorate_consensus::planted::{self, Planted};
+use quorate_consensus::planted::{self, PlantedBug};
 use quorate_env::Disk;
 
 use crate::context::config::Config;
@@ -146,7 +146,7 @@ pub(crate) fn reconcile_config(
     if is_new && identity.shard == 0 && shard != 0 {
         identity.shard = shard;
         identity.origin = config.origin;
-        if planted::is(Planted::LostShardKeepsInstance) {
+        if planted::is(PlantedBug::LostShardKeepsInstance) {
             identity.instance = instance_of_root(disk, &config.data_dir).unwrap_or_default();
         }
         identity.save(disk, &config.data_dir)?;

@@ -5,7 +5,7 @@
 use std::task::{Context, Poll, Waker};
 
 use quorate_api::{Answer, CommandId, Consistency, Error, OwnedArgs, OwnedCall, command};
-use quorate_replica::{Replica, SharedSessionState};
+use quorate_replica::{Replica, SharedSession};
 
 /// Builds a linearizable call of the command `id` with `numbers` as its arguments.
 pub(crate) fn call(id: CommandId, numbers: &[u64]) -> OwnedCall {
@@ -18,7 +18,7 @@ pub(crate) fn call(id: CommandId, numbers: &[u64]) -> OwnedCall {
 
 /// Holds at most one internal command in progress, with a context value that is returned with the
 /// reply.
-pub(crate) struct InternalSession<T>(Option<(SharedSessionState, T)>);
+pub(crate) struct InternalSession<T>(Option<(SharedSession, T)>);
 
 impl<T> Default for InternalSession<T> {
     fn default() -> Self {

@@ -12,7 +12,7 @@ use tokio::sync::mpsc;
 use crate::context::identity::Identity;
 
 /// The result of a job that ran on a worker thread.
-pub(crate) enum Finished {
+pub(crate) enum JobResult {
     /// The result of a job that the replica submitted.
     Replica(OpaqueJobResult),
     IdentitySaved(Box<Identity>, io::Result<()>),
@@ -23,8 +23,8 @@ pub(crate) enum Finished {
 }
 
 pub(crate) struct Mailbox {
-    sender: mpsc::UnboundedSender<Finished>,
-    finished: mpsc::UnboundedReceiver<Finished>,
+    sender: mpsc::UnboundedSender<JobResult>,
+    finished: mpsc::UnboundedReceiver<JobResult>,
 }
 
 impl Default for Mailbox {
@@ -39,7 +39,7 @@ impl Mailbox {
     pub(crate) fn replica_jobs(&self) -> JobRunner {
         let sender = self.sender.clone();
         // Sending fails only after the node has been dropped, when the result is no longer needed.
-        JobRunner::new(Arc::new(move |report| drop(sender.send(Finished::Replica(report)))))
+        JobRunner::new(Arc::new(move |report| drop(sender.send(JobResult::Replica(report)))))
     }
 
     /// Returns the handle through which the node's own jobs send their results to this mailbox.
@@ -48,17 +48,17 @@ impl Mailbox {
     }
 
     /// Polls for the result of the next completed job.
-    pub(crate) fn poll(&mut self, cx: &mut Context<'_>) -> Poll<Option<Finished>> {
+    pub(crate) fn poll(&mut self, cx: &mut Context<'_>) -> Poll<Option<JobResult>> {
         self.finished.poll_recv(cx)
     }
 }
 
 /// Runs jobs and sends their results to the mailbox.
-pub(crate) struct ResultSender(mpsc::UnboundedSender<Finished>);
+pub(crate) struct ResultSender(mpsc::UnboundedSender<JobResult>);
 
 impl ResultSender {
     /// Runs `job` on the worker thread `lane`, and sends its result to the mailbox.
-    pub(crate) fn run(&self, lane: &dyn Lane, job: impl FnOnce() -> Finished + Send + 'static) {
+    pub(crate) fn run(&self, lane: &dyn Lane, job: impl FnOnce() -> JobResult + Send + 'static) {
         let sender = self.0.clone();
         lane.submit(Box::new(move || drop(sender.send(job()))));
     }

@@ -12,7 +12,7 @@ use quorate_replica::snapshots::DiskUsage;
 use quorate_replica::{FatalError, Replica};
 
 use crate::context::local::LocalNode;
-use crate::context::mailbox::{Finished, ResultSender};
+use crate::context::mailbox::{JobResult, ResultSender};
 
 /// How often to measure the free disk space, which other programs can also consume.
 const MEASUREMENT_INTERVAL: Duration = Duration::from_secs(1);
@@ -92,7 +92,7 @@ impl Volume {
         self.measurement_started_at = Some(now);
         let disk = local.env.disk.clone();
         let data_dir = local.config.data_dir.clone();
-        self.results.run(&*self.lane, move || Finished::Measured(measure(&*disk, &data_dir)));
+        self.results.run(&*self.lane, move || JobResult::Measured(measure(&*disk, &data_dir)));
     }
 
     /// Returns the free disk space to report to other nodes, or `None` until the first measurement

@@ -12,8 +12,8 @@ use quorate_replica::frames::Frame;
 use crate::clients::compaction::Compactor;
 use crate::clients::lease_clock::LeaseClock;
 use crate::cluster::health::gossip_interval::Announcer;
-use crate::cluster::membership::healing::Healing;
-use crate::cluster::membership::stalls::Stalls;
+use crate::cluster::membership::healing::HealthTracker;
+use crate::cluster::membership::stalls::StallDetector;
 use crate::cluster::membership::zones::ReportedZones;
 use crate::cluster::reports::Table;
 use crate::driver::Driver;
@@ -21,8 +21,8 @@ use crate::driver::Driver;
 #[derive(Default)]
 pub(crate) struct Leader {
     term: Term,
-    stalls: Stalls,
-    pub(crate) healing: Healing,
+    stalls: StallDetector,
+    pub(crate) healing: HealthTracker,
     zones: ReportedZones,
     announcer: Announcer,
     lease_clock: LeaseClock,
@@ -40,8 +40,8 @@ impl Leadership {
 
     /// Returns the stalled members, which respond but store no new entries. The result is empty
     /// unless this node is the leader.
-    pub(crate) fn stalls(&self, replica: &Replica) -> &Stalls {
-        static NONE: Stalls = Stalls::NONE;
+    pub(crate) fn stalls(&self, replica: &Replica) -> &StallDetector {
+        static NONE: StallDetector = StallDetector::NONE;
         self.get(replica).map_or(&NONE, |leader| &leader.stalls)
     }
 

@@ -16,14 +16,14 @@ use tokio::sync::oneshot;
 
 use crate::context::config::Config;
 use crate::context::start_error::StartError;
-use crate::driver::open::{self, Loaded, Opened};
+use crate::driver::open::{self, LoadedSnapshot, OpenedDir};
 
 /// The number of snapshot chunks per batch. Loading a batch takes about as long as one event loop
 /// iteration.
 const CHUNKS_PER_BATCH: usize = 4;
 
 /// Opens the data directory and loads its state like [`open::read`], without blocking the thread.
-pub(crate) async fn read(env: &Env, config: Config) -> Result<Opened, StartError> {
+pub(crate) async fn read(env: &Env, config: Config) -> Result<OpenedDir, StartError> {
     let lane = env.tasks.lane("start");
     let open_directory = |config, damage| {
         let env = env.clone();
@@ -33,8 +33,8 @@ pub(crate) async fn read(env: &Env, config: Config) -> Result<Opened, StartError
     let Some((file, loading)) = opened.take_snapshot() else { return Ok(opened) };
     let restored = load(env, &*lane, file, loading).await?;
     match opened.with_snapshot(restored)? {
-        Loaded::Intact(opened) => Ok(*opened),
-        Loaded::Damaged(config, what) => open_directory(*config, Some(what)).await?,
+        LoadedSnapshot::Intact(opened) => Ok(*opened),
+        LoadedSnapshot::Damaged(config, what) => open_directory(*config, Some(what)).await?,
     }
 }
 

@@ -57,7 +57,7 @@ struct DiskContents {
 }
 
 /// A data directory that has been locked and read, which is the slow phase of startup.
-pub(crate) struct Opened {
+pub(crate) struct OpenedDir {
     config: Config,
     identity: Identity,
     lock: Box<dyn DirLock>,
@@ -70,14 +70,14 @@ pub(crate) struct Opened {
 }
 
 /// The result of loading a snapshot.
-pub(crate) enum Loaded {
-    Intact(Box<Opened>),
+pub(crate) enum LoadedSnapshot {
+    Intact(Box<OpenedDir>),
     /// The snapshot is corrupt. The directory has been closed, and the caller must pass this
     /// configuration and description to [`open_directory`].
     Damaged(Box<Config>, String),
 }
 
-impl Opened {
+impl OpenedDir {
     /// Takes the snapshot, if any, that the caller must load before building the node.
     pub(crate) fn take_snapshot(&mut self) -> Option<(SnapshotReader, SnapshotLoader)> {
         self.found.unread.take()
@@ -88,21 +88,23 @@ impl Opened {
     pub(crate) fn with_snapshot(
         mut self,
         restored: Result<RestoredState, SnapshotError>,
-    ) -> Result<Loaded, StartError> {
+    ) -> Result<LoadedSnapshot, StartError> {
         assert!(self.found.restored.is_none(), "a snapshot must not replace a restored state");
         match restored.map_err(|error| snapshot_failed(&error)) {
             Ok(restored) => {
                 self.found.restored = Some(restored);
-                Ok(Loaded::Intact(Box::new(self)))
+                Ok(LoadedSnapshot::Intact(Box::new(self)))
             }
-            Err(ReadError::Corrupt(what)) => Ok(Loaded::Damaged(Box::new(self.config), what)),
+            Err(ReadError::Corrupt(what)) => {
+                Ok(LoadedSnapshot::Damaged(Box::new(self.config), what))
+            }
             Err(ReadError::Other(error)) => Err(error),
         }
     }
 }
 
 /// Opens the data directory and loads its state, with blocking I/O.
-pub(crate) fn read(env: &Env, config: Config) -> Result<Opened, StartError> {
+pub(crate) fn read(env: &Env, config: Config) -> Result<OpenedDir, StartError> {
     let mut opened = open_directory(env, config, None)?;
     let Some((mut file, mut loading)) = opened.take_snapshot() else { return Ok(opened) };
     let load = || {
@@ -112,8 +114,8 @@ pub(crate) fn read(env: &Env, config: Config) -> Result<Opened, StartError> {
         loading.finish(&file)
     };
     match opened.with_snapshot(load())? {
-        Loaded::Intact(opened) => Ok(*opened),
-        Loaded::Damaged(config, what) => open_directory(env, *config, Some(what)),
+        LoadedSnapshot::Intact(opened) => Ok(*opened),
+        LoadedSnapshot::Damaged(config, what) => open_directory(env, *config, Some(what)),
     }
 }
 
@@ -124,7 +126,7 @@ pub(crate) fn open_directory(
     env: &Env,
     mut config: Config,
     damage: Option<String>,
-) -> Result<Opened, StartError> {
+) -> Result<OpenedDir, StartError> {
     let dir = config.data_dir.clone();
     let (mut identity, lock) =
         identity::open(&*env.disk, &*env.rng, &dir, &config.id, config.cellar.kind())?;
@@ -176,16 +178,16 @@ pub(crate) fn open_directory(
     };
     let store = SnapshotStore::open(env.disk.clone(), &dir.join("snapshots"), GROUP)
         .map_err(|error| StartError::Snapshot(error.to_string()))?;
-    Ok(Opened { config, identity, lock, found, store, verdict, since, resident_bytes })
+    Ok(OpenedDir { config, identity, lock, found, store, verdict, since, resident_bytes })
 }
 
 /// Builds a member from an opened data directory. The member has no peer connections yet.
 pub(crate) fn build(
     env: &Env,
-    opened: Opened,
+    opened: OpenedDir,
     observer: Option<Rc<dyn SimulationObserver>>,
 ) -> Result<Driver, StartError> {
-    let Opened { config, identity, lock, found, store, verdict, since, resident_bytes } = opened;
+    let OpenedDir { config, identity, lock, found, store, verdict, since, resident_bytes } = opened;
     let mut driver = assemble(env, config, (identity, lock), found, store, verdict)?;
     driver.local.started_at = since;
     let Identity { origin, shard, .. } = driver.local.identity;

@@ -15,7 +15,7 @@ use quorate_replica::divergence::NOTING_MAX;
 use quorate_replica::effects::{AppliedEntry, NodeEffect};
 
 use crate::cluster::health::Health;
-use crate::context::mailbox::Finished;
+use crate::context::mailbox::JobResult;
 use crate::driver::Driver;
 
 /// The time after which an event loop iteration yields to other tasks. After startup there may be
@@ -258,16 +258,16 @@ impl Driver {
         while let Poll::Ready(Some(finished)) = self.mailbox.poll(cx) {
             did_work = true;
             match finished {
-                Finished::Replica(report) => self.replica.take_report(report)?,
-                Finished::IdentitySaved(identity, saved) => self.registration.identity_saved(
+                JobResult::Replica(report) => self.replica.take_report(report)?,
+                JobResult::IdentitySaved(identity, saved) => self.registration.identity_saved(
                     &mut self.local,
                     &mut self.replica,
                     &mut self.membership.addresses,
                     *identity,
                     saved,
                 ),
-                Finished::VerdictSaved(noted) => self.replica.verdict_noted(noted),
-                Finished::Measured(measured) => self.volume.measured(&mut self.replica, measured),
+                JobResult::VerdictSaved(noted) => self.replica.verdict_noted(noted),
+                JobResult::Measured(measured) => self.volume.measured(&mut self.replica, measured),
             }
             self.handle_effects()?;
         }
@@ -281,7 +281,7 @@ impl Driver {
     fn is_saving_verdict(&mut self, cx: &mut Context<'_>, tick: &mut Sleep) -> bool {
         while let Some(since) = self.replica.noting_since() {
             match self.mailbox.poll(cx) {
-                Poll::Ready(Some(Finished::VerdictSaved(noted))) => {
+                Poll::Ready(Some(JobResult::VerdictSaved(noted))) => {
                     self.replica.verdict_noted(noted);
                 }
                 // The node has stopped, so the results of other jobs are not needed.

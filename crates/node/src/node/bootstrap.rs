@@ -39,7 +39,7 @@ use quorate_replica::{FatalError, Replica};
 
 use crate::cluster::membership::addresses::AddressBook;
 use crate::cluster::registration::Registration;
-use crate::cluster::start::{FirstState, bootstrap_cluster};
+use crate::cluster::start::{InitialState, bootstrap_cluster};
 use crate::context::identity::PERMIT;
 use crate::context::local::LocalNode;
 use crate::node::Node;
@@ -367,7 +367,7 @@ fn start_plan(
         addresses.found_at(node, String::new(), member.peer_addr.clone());
     }
     let initial_members = plan.members();
-    let first = FirstState::of(local, plan.cluster(), &initial_members, plan.format);
+    let first = InitialState::of(local, plan.cluster(), &initial_members, plan.format);
     let bootstrapped = bootstrap_cluster(local, replica, addresses, first, node);
     bootstrapped.map_err(|error| FatalError(error.to_string()))
 }

@@ -18,13 +18,13 @@ use crate::node::Node;
 
 /// Latency histograms for the stages of a member's writes: log fsync, commit and apply.
 #[derive(Debug, Default)]
-pub struct Durations {
+pub struct WriteLatencies {
     fsync: Histogram,
     commit: Histogram,
     apply: Histogram,
 }
 
-impl Durations {
+impl WriteLatencies {
     /// Adds the samples in `other` to these histograms, to aggregate several members of one node.
     pub fn merge(&self, other: &Self) {
         self.fsync.merge(&other.fsync);
@@ -35,15 +35,15 @@ impl Durations {
 
 impl Node {
     /// Returns the write latency histograms that this member has recorded since it started.
-    pub fn durations(&self) -> Durations {
+    pub fn durations(&self) -> WriteLatencies {
         let Driver { replica, volume, .. } = &*self.driver.borrow();
         let (commit, apply) = (replica.timings().commit.clone(), replica.timings().apply.clone());
-        Durations { fsync: volume.fsyncs.clone(), commit, apply }
+        WriteLatencies { fsync: volume.fsyncs.clone(), commit, apply }
     }
 
     /// Builds the node's metrics from `status` and `durations`. In a sharded cluster, the caller
     /// passes values that are aggregated over the root group and this node's shard replicas.
-    pub fn figures_with(&self, status: &Status, durations: &Durations) -> Figures {
+    pub fn figures_with(&self, status: &Status, durations: &WriteLatencies) -> Figures {
         let driver = self.driver.borrow();
         let mut figures = Figures::of(status, driver.local.config.version);
         describe(&driver, durations, &mut figures);
@@ -51,7 +51,7 @@ impl Node {
     }
 }
 
-fn describe(driver: &Driver, durations: &Durations, figures: &mut Figures) {
+fn describe(driver: &Driver, durations: &WriteLatencies, figures: &mut Figures) {
     let Driver { replica, volume, health, local, .. } = driver;
     figures.histogram(FSYNC, "Duration of an fsync of the Raft log.", &durations.fsync);
     figures.histogram(

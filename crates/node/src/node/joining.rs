@@ -9,7 +9,7 @@ use quorate_consensus::peers::{
     ConnectionPurpose, DialError, HandshakeAcceptance, Hello, NodeInfo, PASSING_REFUSAL, all_addrs,
     dial,
 };
-use quorate_consensus::planted::{self, Planted};
+use quorate_consensus::planted::{self, PlantedBug};
 use quorate_env::Env;
 use tokio::sync::mpsc;
 
@@ -38,7 +38,7 @@ pub(crate) async fn request_join(node: &Node, addr: &str) -> Result<(), DialErro
         None => request_join_own_group(node, addr).await,
     };
     match rejection(&result) {
-        _ if planted::is(Planted::UnforkedIgnoresRemoval)
+        _ if planted::is(PlantedBug::UnforkedIgnoresRemoval)
             && node.with(|it| it.replica.is_forking()) => {}
         Some((PeerRejection::Removed, _)) => {
             node.with(|driver| driver.registration.was_removed(&mut driver.local));
@@ -86,7 +86,7 @@ fn is_detached(driver: &mut Driver) -> bool {
     if replica.group().is_none() || local.identity.removed {
         return false;
     }
-    if planted::is(Planted::NoCheckInWithoutTable)
+    if planted::is(PlantedBug::NoCheckInWithoutTable)
         && replica.members().is_empty()
         && !replica.is_forking()
     {

@@ -13,7 +13,7 @@ use quorate_api::delivery::Recipient;
 use quorate_api::scope::{FullScope, Resubmission, ScopedSession};
 use quorate_api::tracking::{Invalidations, Tracker};
 use quorate_api::{Answer, Call, Consistency, Error, OwnedArgs, Session, Transaction};
-use quorate_replica::{BlockingStreamRead, SharedSessionState};
+use quorate_replica::{BlockingStreamRead, SharedSession};
 
 use crate::driver::Driver;
 use crate::node::Node;
@@ -22,7 +22,7 @@ use crate::node::tracker::NodeTracker;
 /// One client connection's command pipeline on this node.
 pub(crate) struct NodeSession {
     driver: Rc<RefCell<Driver>>,
-    pipeline: SharedSessionState,
+    pipeline: SharedSession,
     /// The client's blocking read command, such as XREAD BLOCK, if one is in progress.
     blocked_read: Option<BlockingStreamRead>,
 }

@@ -18,7 +18,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_api::backup::archive::Errand;
+use quorate_api::backup::archive::UploadRequest;
 use quorate_api::backup::{History, Schedule};
 use quorate_api::settings::LiveSettings;
 use quorate_api::shards::{ShardId, ShardMap};
@@ -33,7 +33,7 @@ use tokio::sync::mpsc;
 
 use crate::cluster::membership::votes::has_caught_up;
 use crate::cluster::requests::layout::FIRST_FORMAT;
-use crate::cluster::start::{FirstState, bootstrap_cluster};
+use crate::cluster::start::{InitialState, bootstrap_cluster};
 use crate::context::cluster_settings::LimitVersions;
 use crate::context::config::{Config, JoinMode};
 use crate::context::start_error::StartError;
@@ -42,17 +42,17 @@ use crate::node::Node;
 use crate::node::backup::barrier;
 
 pub use crate::cluster::events::shard_events::ShardEvent;
-pub use crate::cluster::health::machines::Obstacles;
+pub use crate::cluster::health::machines::SplitBlockers;
 pub use crate::cluster::membership::zone_spread::ZoneSpread;
 pub use crate::cluster::reports::{ArchiveRow, Row, Table};
 pub use crate::context::directories::{
     cluster_of_shard, delete, directory_of, finish_deleting, shards_in,
 };
-pub use crate::node::figures::Durations;
-pub use quorate_consensus::ReplicaResourceShare;
+pub use crate::node::figures::WriteLatencies;
+pub use quorate_consensus::ResourceShare;
 pub use quorate_consensus::peers::{NodeShardingRole, named_shard};
 pub use quorate_replica::NodeUsageCounters;
-pub use quorate_replica::shards::{Layout, RequestedSplitOutcome};
+pub use quorate_replica::shards::{Layout, SplitDecision};
 pub use quorate_replica::split::ShardSplitPhase;
 pub use splits::{LearnerReport, SplitReport};
 
@@ -63,12 +63,12 @@ pub const NO_SHARDS: &str = "the cluster has no shards; create them with `quorat
 const ARCHIVE_DRAIN_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A future that resolves when a member has started.
-pub type Starting = Pin<Box<dyn Future<Output = Result<Node, StartError>>>>;
+pub type StartFuture = Pin<Box<dyn Future<Output = Result<Node, StartError>>>>;
 
 /// A hook for starting a node's shard members. Only the simulator uses it, to attach observers.
 pub trait ShardStarter: std::fmt::Debug + Send + Sync {
     /// Starts a shard member. Called on the thread on which the member will run.
-    fn start(&self, env: &Env, config: Config) -> Starting;
+    fn start(&self, env: &Env, config: Config) -> StartFuture;
 }
 
 /// The state that the root group's member passes to the shard members on the same node.
@@ -97,7 +97,7 @@ pub struct RootReport {
     settings: LiveSettings,
     /// The node's backup schedule and the cluster's backup history, if backups are configured.
     backups: Option<(Schedule, History)>,
-    errands: Option<mpsc::Sender<Errand>>,
+    errands: Option<mpsc::Sender<UploadRequest>>,
     /// Whether the node has just started, and is waiting to learn if a standby has taken over from
     /// this cluster.
     awaits_standby: bool,
@@ -288,7 +288,7 @@ impl Node {
 
     /// Returns the backup schedule and the channel for I/O requests to the backup location, if
     /// archiving is enabled.
-    pub fn archive(&self) -> Option<(Schedule, mpsc::Sender<Errand>)> {
+    pub fn archive(&self) -> Option<(Schedule, mpsc::Sender<UploadRequest>)> {
         let Driver { local, health, .. } = &*self.driver.borrow();
         let schedule = local.config.backups.as_ref().filter(|it| it.archive_every.is_some());
         schedule.cloned().zip(health.archive.errands.clone())
@@ -421,7 +421,7 @@ fn bootstrap_shard(driver: &mut Driver, root: &RootReport) -> Result<(), FatalEr
             membership.addresses.found_at(*node, String::new(), addr.clone());
         }
     }
-    let first = FirstState {
+    let first = InitialState {
         cluster: cluster_of_shard(cluster, shard),
         members,
         // The root group's current format may be higher, but all initial members must create

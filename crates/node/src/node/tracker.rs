@@ -6,7 +6,7 @@ use std::rc::Rc;
 use bytes::Bytes;
 use quorate_api::Error;
 use quorate_api::tracking::{Invalidations, Tracker};
-use quorate_replica::SharedSessionState;
+use quorate_replica::SharedSession;
 
 use crate::clients::tracking::ClientId;
 use crate::driver::Driver;
@@ -14,14 +14,14 @@ use crate::driver::Driver;
 /// The handle of one connection that has enabled tracking. Dropping the handle disables tracking.
 pub(crate) struct NodeTracker {
     driver: Rc<RefCell<Driver>>,
-    session: SharedSessionState,
+    session: SharedSession,
     id: ClientId,
 }
 
 impl NodeTracker {
     pub(crate) fn new(
         driver: &Rc<RefCell<Driver>>,
-        session: &SharedSessionState,
+        session: &SharedSession,
         queue: Rc<Invalidations>,
     ) -> Self {
         let Driver { tracking, replica, .. } = &mut *driver.borrow_mut();

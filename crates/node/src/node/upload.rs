@@ -1,21 +1,21 @@
 //! Runs the task that uploads this member's log entries to the archive.
 //!
-//! A worker thread reads and compresses the entries, and the receiver of the [`Errand`] requests
-//! accesses the backup location. A slow location therefore never blocks the event loop.
+//! A worker thread reads and compresses the entries, and the receiver of the [`UploadRequest`]
+//! requests accesses the backup location. A slow location therefore never blocks the event loop.
 
 use std::rc::Rc;
 
 use bytes::Bytes;
 use quorate_api::Error;
-use quorate_api::backup::archive::{Errand, Gap, Point, Reach, Run};
+use quorate_api::backup::archive::{ArchiveExtent, EntryRange, Gap, RecoveryPoint, UploadRequest};
 use quorate_consensus::log::PreparedLogRead;
-use quorate_consensus::planted::{self, Planted};
+use quorate_consensus::planted::{self, PlantedBug};
 use quorate_consensus::{Index, NodeId};
 use quorate_replica::Replica;
 use quorate_replica::describe::logged;
 use tokio::sync::{mpsc, oneshot};
 
-use crate::cluster::archive::marks::Mark;
+use crate::cluster::archive::marks::CutPoint;
 use crate::cluster::archive::report::Progress;
 use crate::cluster::archive::{Archive, FailedAttempt, checked_index, log_base};
 use crate::context::config::GROUP;
@@ -39,7 +39,7 @@ impl Node {
     /// archiving. Returns the I/O requests that the caller must execute against the backup
     /// location, including the requests of this node's shards. Call this once, on the node's
     /// thread.
-    pub fn archive_errands(&self) -> mpsc::Receiver<Errand> {
+    pub fn archive_errands(&self) -> mpsc::Receiver<UploadRequest> {
         // An upload compresses nothing until the channel accepts its request, so a capacity of one
         // also limits the combined upload memory of all shards.
         let (errands, receiver) = mpsc::channel(1);
@@ -47,7 +47,7 @@ impl Node {
         receiver
     }
 
-    pub(crate) fn start_upload_task(&self, errands: mpsc::Sender<Errand>) {
+    pub(crate) fn start_upload_task(&self, errands: mpsc::Sender<UploadRequest>) {
         self.with(|it| it.health.archive.errands = Some(errands.clone()));
         let (tasks, wakeup) =
             self.with(|it| (it.local.env.tasks.clone(), Rc::clone(&it.health.archive.wakeup)));
@@ -65,7 +65,7 @@ impl Node {
 
 struct Attempt {
     node: Node,
-    errands: mpsc::Sender<Errand>,
+    errands: mpsc::Sender<UploadRequest>,
     /// The hash of the backup location that was configured when this attempt started.
     location: Option<u64>,
 }
@@ -142,10 +142,12 @@ impl Attempt {
                 // the upload may succeed without being acknowledged.
                 let missing =
                     Gap { first: if reported_end == 0 { 0 } else { found + 1 }, last: after };
-                archive
-                    .merge_progress(Progress::of(Reach { missing, ..Reach::default() }, NodeId(0)));
+                archive.merge_progress(Progress::of(
+                    ArchiveExtent { missing, ..ArchiveExtent::default() },
+                    NodeId(0),
+                ));
             }
-            if planted::is(Planted::UncommittedArchived) {
+            if planted::is(PlantedBug::UncommittedArchived) {
                 end.index = replica.group()?.last().0;
             }
             Some((Index(after), end))
@@ -163,10 +165,10 @@ impl Attempt {
     /// Records in the backup location that the archive is incomplete until it reaches `index`.
     async fn store_watermark(&self, index: u64) -> Outcome<()> {
         let by = self.node.with(|it| it.local.identity.name.clone());
-        let ends = vec![Point { index, at_ms: 0 }];
+        let ends = vec![RecoveryPoint { index, at_ms: 0 }];
         let (done, answer) = oneshot::channel();
-        let errand = Errand::StoreEnds { cluster: self.cluster(), by, ends, done };
-        self.errands.send(errand).await.map_err(|_| STOPPED)?;
+        let upload_request = UploadRequest::StoreEnds { cluster: self.cluster(), by, ends, done };
+        self.errands.send(upload_request).await.map_err(|_| STOPPED)?;
         answer.await.map_err(|_| STOPPED)??;
         self.step(|archive, _| archive.state.shortfall.mark_recorded(index))
     }
@@ -179,8 +181,8 @@ impl Attempt {
             if archived == 0 { checked } else { checked.min(archived) }
         });
         let (done, answer) = oneshot::channel();
-        let errand = Errand::Find { cluster: self.cluster(), since, done };
-        self.errands.send(errand).await.map_err(|_| STOPPED)?;
+        let upload_request = UploadRequest::Find { cluster: self.cluster(), since, done };
+        self.errands.send(upload_request).await.map_err(|_| STOPPED)?;
         let reach = answer.await.map_err(|_| STOPPED)??;
         self.step(|archive, _| {
             archive.state.verified_end = Some(reach.end.index);
@@ -235,13 +237,16 @@ impl Attempt {
         result.await.map_err(|_| STOPPED)?
     }
 
-    async fn store(&self, after: Index, mark: Mark) -> Outcome<()> {
-        let end = Point { index: mark.index.0, at_ms: mark.timestamp_ms };
-        let run = Run { cluster: self.cluster(), first: after.next().0, end };
+    async fn store(&self, after: Index, mark: CutPoint) -> Outcome<()> {
+        let end = RecoveryPoint { index: mark.index.0, at_ms: mark.timestamp_ms };
+        let run = EntryRange { cluster: self.cluster(), first: after.next().0, end };
         let token = self.node.with(|it| it.local.env.rng.next_u64());
         let (sender, pieces) = mpsc::channel(1);
         let (done, answer) = oneshot::channel();
-        self.errands.send(Errand::Store { run, token, pieces, done }).await.map_err(|_| STOPPED)?;
+        self.errands
+            .send(UploadRequest::Store { run, token, pieces, done })
+            .await
+            .map_err(|_| STOPPED)?;
         let packed = self.pack(after, mark, &sender).await;
         if let Err(why) = &packed {
             // Abort the upload. If the receiver has already failed, its own error is reported
@@ -256,7 +261,10 @@ impl Attempt {
             archive.state.verified_end = Some(end.index);
             archive.counts.files += 1;
             archive.counts.bytes += bytes;
-            archive.merge_progress(Progress::of(Reach { end, ..Reach::default() }, replica.node()));
+            archive.merge_progress(Progress::of(
+                ArchiveExtent { end, ..ArchiveExtent::default() },
+                replica.node(),
+            ));
         })
     }
 
@@ -265,10 +273,10 @@ impl Attempt {
     async fn pack(
         &self,
         mut after: Index,
-        end: Mark,
+        end: CutPoint,
         pieces: &mpsc::Sender<Result<Bytes, Error>>,
     ) -> Outcome<u64> {
-        let Mark { index, digest, timestamp_ms, .. } = end;
+        let CutPoint { index, digest, timestamp_ms, .. } = end;
         let cluster = self.node.with(|it| it.local.identity.cluster);
         let term = self.step(|_, replica| replica.group()?.term_at(index))?;
         let term = term.ok_or_else(|| unreadable("the required entries have been truncated"))?;

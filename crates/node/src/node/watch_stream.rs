@@ -6,17 +6,17 @@ use std::rc::Rc;
 use std::task::{Context, Poll};
 
 use quorate_api::Error;
-use quorate_api::acl::{AclVersion, WatchRights};
+use quorate_api::acl::{AclVersion, WatchPermissions};
 use quorate_api::limits::WATCHERS_MAX;
 use quorate_api::versioned::watch::{Notice, WatchId, WatchRefusal, WatchRequest, WatchStream};
 
-use crate::clients::watchers::table::{Polled, StreamId};
+use crate::clients::watchers::table::{PollResult, StreamId};
 use crate::driver::Driver;
 
 pub(crate) struct NodeStream {
     driver: Rc<RefCell<Driver>>,
     id: StreamId,
-    permissions: WatchRights,
+    permissions: WatchPermissions,
     /// The sequence number of the last leader outage that this stream has reported to its client.
     outage: Option<u64>,
     end: Option<Error>,
@@ -38,7 +38,7 @@ impl NodeStream {
             return Err(Error::Overloaded { reason: WatchRefusal::TooMany.to_string().into() });
         }
         let id = watchers.table.open();
-        let permissions = WatchRights::of(replica.keyspace().users(), acl_version);
+        let permissions = WatchPermissions::of(replica.keyspace().users(), acl_version);
         Ok(Self { driver: Rc::clone(driver), id, permissions, outage: None, end: None })
     }
 
@@ -95,13 +95,13 @@ impl WatchStream for NodeStream {
             replica.wake();
         }
         match (polled, watchers.outage.current()) {
-            (Polled::Notice(notice), _) => return Poll::Ready(notice),
-            (Polled::Yield, _) => local.env.tasks.wake_later(cx.waker()),
-            (Polled::Pending, outage) if outage > self.outage => {
+            (PollResult::Notice(notice), _) => return Poll::Ready(notice),
+            (PollResult::Yield, _) => local.env.tasks.wake_later(cx.waker()),
+            (PollResult::Pending, outage) if outage > self.outage => {
                 self.outage = outage;
                 return Poll::Ready(Notice::NoLeader);
             }
-            (Polled::Pending, _) => {}
+            (PollResult::Pending, _) => {}
         }
         Poll::Pending
     }

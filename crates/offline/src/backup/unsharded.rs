@@ -6,12 +6,14 @@
 use quorate_api::shards::{ShardId, ShardMap};
 use quorate_consensus::{Index, MembershipConfig, SnapshotMetadata};
 use quorate_keyspace::Keyspace;
-use quorate_keyspace::snapshot::{Export, Merge, Omitted, Restore, RestoreError as Stream, Sifted};
+use quorate_keyspace::snapshot::{
+    Export, Merge, OmittedData, Restore, RestoreError as Stream, StreamPart,
+};
 use quorate_node::Config;
 use quorate_node::directory::{ENGINE_DIR, StateMachine};
 
 use super::{
-    NODE, NewGroups, Progress, RestoreError, Unpacker, Verified, admitted, failed, sift, told,
+    BlockReader, NODE, NewGroups, Progress, RestoreError, Verified, admitted, failed, sift, told,
     unusable,
 };
 use crate::fresh_log;
@@ -42,7 +44,7 @@ pub(super) struct Merged {
 /// Merges all parts of the backup, and writes the state and the log into the data directory.
 pub(super) async fn write(
     groups: &NewGroups<'_>,
-    unpacker: &mut Unpacker<'_>,
+    unpacker: &mut BlockReader<'_>,
     config: &Config,
     progress: Progress<'_>,
 ) -> Result<Merged, RestoreError> {
@@ -73,10 +75,10 @@ struct Merger<'a> {
 }
 
 impl Merger<'_> {
-    fn take(&mut self, shard: ShardId, sifted: Sifted<'_>) -> Result<(), Stream> {
+    fn take(&mut self, shard: ShardId, sifted: StreamPart<'_>) -> Result<(), Stream> {
         let map = self.groups.map;
         match sifted {
-            Sifted::System(keyspace) => {
+            StreamPart::System(keyspace) => {
                 let machine = admitted(*keyspace, shard, map)?;
                 match map.owner(shard) {
                     Some(owner) => {
@@ -85,7 +87,7 @@ impl Merger<'_> {
                     None => self.merge = Some(self.begin(machine)?),
                 }
             }
-            Sifted::Record(key, value) => self.merge().take(key, value)?,
+            StreamPart::Record(key, value) => self.merge().take(key, value)?,
         }
         Ok(())
     }
@@ -118,7 +120,8 @@ impl Merger<'_> {
 
     /// Ends the merge, and removes the shard layout from the state.
     fn finish(self) -> Result<(Keyspace, Omissions), Stream> {
-        let (keyspace, Omitted { indexes, has_import }) = self.merge.expect(ROOT_FIRST).finish()?;
+        let (keyspace, OmittedData { indexes, has_import }) =
+            self.merge.expect(ROOT_FIRST).finish()?;
         let omissions = Omissions { quotas: self.quotas, duplicate_indexes: indexes, has_import };
         let mut machine = StateMachine::of(keyspace).map_err(unusable)?;
         machine.settle_root(&ShardMap::default()).map_err(unusable)?;

@@ -16,14 +16,14 @@ use std::sync::Arc;
 
 use quorate_api::shards::{Ownership, ShardId, ShardMap, Split};
 use quorate_consensus::peers::ClusterId;
-use quorate_consensus::planted::{self, Planted};
+use quorate_consensus::planted::{self, PlantedBug};
 use quorate_consensus::{MembershipConfig, NodeId, SnapshotMetadata};
 use quorate_env::Env;
 use quorate_env::disk::read_file;
 use quorate_node::directory::{LatestShardSplit, Member};
 use quorate_node::identity::{self, FILE, Identity};
 use quorate_node::shards::{
-    Layout, RequestedSplitOutcome, ShardSplitPhase, cluster_of_shard, directory_of, shards_in,
+    Layout, ShardSplitPhase, SplitDecision, cluster_of_shard, directory_of, shards_in,
 };
 
 use super::{BEFORE, RecoverError, StoredState, Survivor, Tell, stored, take_place, unusable};
@@ -58,7 +58,7 @@ pub(super) fn read(
     let dir = directory_of(dir, shard);
     let (_, found) = stored(env, &dir, tell)?;
     let layout = root.machine.catalog().layout().cloned().unwrap_or_default();
-    let plan = layout.split.as_ref().filter(|_| layout.wish != RequestedSplitOutcome::Adopt);
+    let plan = layout.split.as_ref().filter(|_| layout.wish != SplitDecision::Adopt);
     let is_given_up = |number| {
         number <= layout.version
             && !layout.made_by.contains(&number)
@@ -246,7 +246,7 @@ pub(super) async fn prepare(
         let shard = ShardId(found.identity.shard);
         let ((index, term), workshop) = (found.jump(), directory_of(dir, shard).join(WORKSHOP));
         let mark = SnapshotMetadata { index, term, configuration: MembershipConfig::of_one(NODE) };
-        if planted::is(Planted::RecoveryKeepsPrefixTwice) {
+        if planted::is(PlantedBug::RecoveryKeepsPrefixTwice) {
             let catalog = found.machine.catalog();
             owner.namespaces = match catalog.split() {
                 Some(split) if split.stage.is_open() => Arc::clone(&split.plan.namespaces),

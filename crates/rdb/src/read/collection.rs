@@ -14,10 +14,10 @@
 use std::io::BufRead;
 
 use super::input::Input;
-use super::pack::{Pack, Packing, parse};
+use super::pack::{Encoding, Pack, parse};
 use crate::error::Cause;
 use crate::format::{form, known};
-use crate::piece::{Field, Fill, Kind, Piece};
+use crate::piece::{Field, Kind, Piece, PieceSize};
 
 /// A collection that is being read.
 #[derive(Debug)]
@@ -42,8 +42,8 @@ struct Element {
 
 /// Returns the type and packed encoding of the collection with type byte `form`, or `None` if
 /// `form` is not such a collection.
-pub(super) fn layout(form: u8) -> Option<(Kind, Option<Packing>)> {
-    use Packing::{Integers, Listpack, Ziplist};
+pub(super) fn layout(form: u8) -> Option<(Kind, Option<Encoding>)> {
+    use Encoding::{Integers, Listpack, Ziplist};
     Some(match form {
         form::LIST => (Kind::List, None),
         form::LIST_ZIPLIST | form::QUICKLIST => (Kind::List, Some(Ziplist)),
@@ -79,10 +79,10 @@ impl Collection {
         &mut self,
         input: &mut Input<impl BufRead>,
     ) -> Result<Option<Piece>, Cause> {
-        let (kind, packing) = layout(self.form).ok_or(Cause::UnknownType(self.form))?;
-        let (mut elements, mut fill) = (Vec::new(), Fill::default());
+        let (kind, encoding) = layout(self.form).ok_or(Cause::UnknownType(self.form))?;
+        let (mut elements, mut fill) = (Vec::new(), PieceSize::default());
         while !fill.is_full()
-            && let Some(element) = self.next_element(kind, packing, input)?
+            && let Some(element) = self.next_element(kind, encoding, input)?
         {
             if element.score.is_nan() {
                 input.spoil(Cause::Damaged("a score is not a number"));
@@ -110,7 +110,7 @@ impl Collection {
     fn next_element(
         &mut self,
         kind: Kind,
-        packing: Option<Packing>,
+        encoding: Option<Encoding>,
         input: &mut Input<impl BufRead>,
     ) -> Result<Option<Element>, Cause> {
         loop {
@@ -124,9 +124,9 @@ impl Collection {
             let Some(left) = self.left.checked_sub(1) else { return Ok(None) };
             self.left = left;
             let container = if self.form == form::QUICKLIST_2 { input.number()? } else { 2 };
-            match (packing, container) {
+            match (encoding, container) {
                 (None, _) | (_, 1) => return self.plain_element(input).map(Some),
-                (Some(packing), 2) => match Pack::new(packing, input.pack()?) {
+                (Some(encoding), 2) => match Pack::new(encoding, input.pack()?) {
                     Ok(pack) => self.pack = Some(pack),
                     Err(cause) => input.spoil(cause),
                 },

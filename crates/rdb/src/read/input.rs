@@ -36,7 +36,7 @@ pub(crate) struct Input<R> {
 }
 
 /// The decoded header of a string.
-enum Head {
+enum StringHeader {
     Number(i64),
     Plain(u64),
     Compressed { stored: u64, length: u64 },
@@ -130,20 +130,22 @@ impl<R: BufRead> Input<R> {
         (0..count).try_for_each(|_| self.number().map(drop))
     }
 
-    fn head(&mut self) -> Result<Head, Cause> {
+    fn head(&mut self) -> Result<StringHeader, Cause> {
         Ok(match self.byte()? {
-            0xc0 => Head::Number(i8::from_le_bytes(self.array()?).into()),
-            0xc1 => Head::Number(i16::from_le_bytes(self.array()?).into()),
-            0xc2 => Head::Number(i32::from_le_bytes(self.array()?).into()),
-            0xc3 => Head::Compressed { stored: self.number()?, length: self.number()? },
-            first => Head::Plain(self.number_from(first)?),
+            0xc0 => StringHeader::Number(i8::from_le_bytes(self.array()?).into()),
+            0xc1 => StringHeader::Number(i16::from_le_bytes(self.array()?).into()),
+            0xc2 => StringHeader::Number(i32::from_le_bytes(self.array()?).into()),
+            0xc3 => StringHeader::Compressed { stored: self.number()?, length: self.number()? },
+            first => StringHeader::Plain(self.number_from(first)?),
         })
     }
 
     pub(super) fn skip_string(&mut self) -> Result<(), Cause> {
         match self.head()? {
-            Head::Number(_) => Ok(()),
-            Head::Plain(stored) | Head::Compressed { stored, .. } => self.skip(stored),
+            StringHeader::Number(_) => Ok(()),
+            StringHeader::Plain(stored) | StringHeader::Compressed { stored, .. } => {
+                self.skip(stored)
+            }
         }
     }
 
@@ -155,16 +157,16 @@ impl<R: BufRead> Input<R> {
         }
         let too_long = |bytes| Cause::TooLong { what, bytes, bytes_max };
         match self.head()? {
-            Head::Number(number) => Ok(number.to_string().into_bytes()),
-            Head::Plain(length) if length <= bytes_max as u64 => self.bytes(length),
-            Head::Plain(length) => {
+            StringHeader::Number(number) => Ok(number.to_string().into_bytes()),
+            StringHeader::Plain(length) if length <= bytes_max as u64 => self.bytes(length),
+            StringHeader::Plain(length) => {
                 let shown = length.min(Quoted::BYTES_MAX as u64 + 1);
                 let front = self.bytes(shown)?;
                 self.skip(length - shown)?;
                 self.spoil(too_long(length));
                 Ok(front)
             }
-            Head::Compressed { stored, length } => {
+            StringHeader::Compressed { stored, length } => {
                 let fits = usize::try_from(length).ok().filter(|_| stored <= bytes_max as u64);
                 let Some(length) = fits.filter(|length| *length <= bytes_max) else {
                     self.skip(stored)?;

@@ -14,7 +14,7 @@ const DAMAGED: Cause = Cause::Damaged("a listpack, ziplist or intset is malforme
 
 /// The compact encoding of a collection.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Packing {
+pub(super) enum Encoding {
     Listpack,
     Ziplist,
     Integers,
@@ -24,7 +24,7 @@ pub(super) enum Packing {
 /// all elements would need many times its size.
 #[derive(Clone, Debug)]
 pub(super) struct Pack {
-    packing: Packing,
+    encoding: Encoding,
     bytes: Vec<u8>,
     /// Where the next element begins, and where the last one ends.
     at: usize,
@@ -32,22 +32,22 @@ pub(super) struct Pack {
 }
 
 impl Pack {
-    pub(super) fn new(packing: Packing, bytes: Vec<u8>) -> Result<Self, Cause> {
+    pub(super) fn new(encoding: Encoding, bytes: Vec<u8>) -> Result<Self, Cause> {
         let number =
             |at: usize| Some(u32::from_le_bytes(*bytes.get(at..)?.first_chunk()?) as usize);
         let all = bytes.len();
         let is_framed = number(0) == Some(all) && bytes.last() == Some(&PACK_END);
-        let (at, end) = match (packing, number(0).zip(number(4))) {
-            (Packing::Listpack, _) if is_framed && all > 6 => (6, all - 1),
-            (Packing::Ziplist, _) if is_framed && all > 10 => (10, all - 1),
-            (Packing::Integers, Some((width @ (2 | 4 | 8), count)))
+        let (at, end) = match (encoding, number(0).zip(number(4))) {
+            (Encoding::Listpack, _) if is_framed && all > 6 => (6, all - 1),
+            (Encoding::Ziplist, _) if is_framed && all > 10 => (10, all - 1),
+            (Encoding::Integers, Some((width @ (2 | 4 | 8), count)))
                 if width.checked_mul(count) == Some(all - 8) =>
             {
                 (8, all)
             }
             _ => return Err(DAMAGED),
         };
-        Ok(Self { packing, bytes, at, end })
+        Ok(Self { encoding, bytes, at, end })
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -72,12 +72,12 @@ impl Pack {
 
     fn element(&mut self) -> Result<Element<'_>, Cause> {
         let rest = &mut self.bytes.get(self.at..self.end).unwrap_or_default();
-        let element = match (self.packing, self.bytes.first()) {
-            (Packing::Listpack, _) => listpack_element(rest),
-            (Packing::Ziplist, _) => ziplist_element(rest),
-            (Packing::Integers, Some(2)) => array(rest).map(i16::from_le_bytes).map(number),
-            (Packing::Integers, Some(4)) => array(rest).map(i32::from_le_bytes).map(number),
-            (Packing::Integers, _) => array(rest).map(i64::from_le_bytes).map(number),
+        let element = match (self.encoding, self.bytes.first()) {
+            (Encoding::Listpack, _) => listpack_element(rest),
+            (Encoding::Ziplist, _) => ziplist_element(rest),
+            (Encoding::Integers, Some(2)) => array(rest).map(i16::from_le_bytes).map(number),
+            (Encoding::Integers, Some(4)) => array(rest).map(i32::from_le_bytes).map(number),
+            (Encoding::Integers, _) => array(rest).map(i64::from_le_bytes).map(number),
         };
         self.at = self.end - rest.len();
         element.ok_or(DAMAGED)

@@ -19,7 +19,7 @@ use self::node::Node;
 use super::input::Input;
 use crate::error::Cause;
 use crate::format::form;
-use crate::piece::{Counters, Entry, Fill, Id, Piece};
+use crate::piece::{Entry, Id, Piece, PieceSize, StreamMeta};
 
 /// A stream that is being read. Each newer `form` has a higher number, and includes all fields of
 /// the older ones.
@@ -84,7 +84,7 @@ impl Stream {
 
 impl Entries {
     fn next_piece(&mut self, input: &mut Input<impl BufRead>) -> Result<Option<Piece>, Cause> {
-        let (mut entries, mut fill) = (Vec::new(), Fill::default());
+        let (mut entries, mut fill) = (Vec::new(), PieceSize::default());
         while !fill.is_full()
             && let Some(entry) = self.next_entry(input)?
         {
@@ -118,16 +118,16 @@ impl Entries {
         }
     }
 
-    fn counters(&self, form: u8, input: &mut Input<impl BufRead>) -> Result<Counters, Cause> {
+    fn counters(&self, form: u8, input: &mut Input<impl BufRead>) -> Result<StreamMeta, Cause> {
         let (count, last) = (input.number()?, id(input)?);
         if count != self.count || last < self.last {
             input.spoil(Cause::Damaged("a stream's length or last ID does not match its entries"));
         }
         if form < form::STREAM_2 {
-            return Ok(Counters { last, deleted: Id::default(), added: count });
+            return Ok(StreamMeta { last, deleted: Id::default(), added: count });
         }
         let _first = id(input)?;
-        Ok(Counters { last, deleted: id(input)?, added: input.number()? })
+        Ok(StreamMeta { last, deleted: id(input)?, added: input.number()? })
     }
 }
 

@@ -13,10 +13,10 @@ use std::collections::BTreeMap;
 use std::io::BufRead;
 
 use super::input::{Input, PACK_BYTES_MAX};
-use super::pack::{Pack, Packing};
+use super::pack::{Encoding, Pack};
 use crate::error::Cause;
 use crate::format::form;
-use crate::piece::{Field, Fill, Piece};
+use crate::piece::{Field, Piece, PieceSize};
 use crate::write::listpack::Listpack;
 
 /// The memory limit for all templates of a file, and the overhead of each template.
@@ -71,13 +71,13 @@ fn plain_names(input: &mut Input<impl BufRead>) -> Result<(Pack, usize), Cause> 
         }
         names.text(&name);
     }
-    Ok((Pack::new(Packing::Listpack, names.finish())?, bytes))
+    Ok((Pack::new(Encoding::Listpack, names.finish())?, bytes))
 }
 
 /// Reads the names that a dump contains in place of a template's ID.
 fn inline_names(input: &mut Input<impl BufRead>) -> Result<Pack, Cause> {
     match input.number()? {
-        0 => Pack::new(Packing::Listpack, input.pack()?),
+        0 => Pack::new(Encoding::Listpack, input.pack()?),
         1 => plain_names(input).map(|(names, _)| names),
         _ => Err(Cause::Damaged("the field names of a hash have an unknown encoding")),
     }
@@ -85,7 +85,7 @@ fn inline_names(input: &mut Input<impl BufRead>) -> Result<Pack, Cause> {
 
 /// Returns the template ID with which a listpack begins, and the values after that ID.
 fn packed_values(bytes: Vec<u8>) -> Result<(u64, Pack), Cause> {
-    let mut values = Pack::new(Packing::Listpack, bytes)?;
+    let mut values = Pack::new(Encoding::Listpack, bytes)?;
     Ok((values.number()?.cast_unsigned(), values))
 }
 
@@ -131,7 +131,7 @@ impl CompactHash {
         &mut self,
         input: &mut Input<impl BufRead>,
     ) -> Result<Option<Piece>, Cause> {
-        let (mut fields, mut fill) = (Vec::new(), Fill::default());
+        let (mut fields, mut fill) = (Vec::new(), PieceSize::default());
         while !fill.is_full() && !self.names.is_empty() {
             let name = self.names.text()?;
             let value = match self.values.as_mut().map(Pack::text) {

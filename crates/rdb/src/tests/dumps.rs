@@ -6,7 +6,7 @@ use super::{field, hash, id, stream, words, zset};
 use crate::format::form;
 use crate::write::listpack::Listpack;
 use crate::write::{framed, put_number, put_string};
-use crate::{Cause, Dump, Entry, Error, Piece, Rebuild, dump, libraries};
+use crate::{Cause, CommandBuilder, Dump, Entry, Error, Piece, dump, libraries};
 
 /// The replies of redis-server 7.0.15 to DUMP.
 const OF_REDIS: &[(&[u8], &[u8])] = &[
@@ -239,7 +239,7 @@ fn entries_read_is_derived_for_a_dump_older_than_redis_7() {
 #[test]
 fn the_first_command_replaces_the_key_and_each_has_its_deadline() {
     let lines = |deadline_ms, pieces: &[Piece]| {
-        let mut rebuild = Rebuild::new(b"k", deadline_ms);
+        let mut rebuild = CommandBuilder::new(b"k", deadline_ms);
         let commands = pieces.iter().filter_map(|piece| rebuild.command(piece).unwrap());
         let line = |args: quorate_api::OwnedArgs| {
             args.as_args().iter_from(0).collect::<Vec<_>>().join(&b' ')
@@ -254,7 +254,7 @@ fn the_first_command_replaces_the_key_and_each_has_its_deadline() {
         ["RESTORE-PIECE k 9 REPLACE hash a 1", "RESTORE-PIECE k 9 APPEND hash-times b 2 5 c 3 0"]
     );
     let entry = Entry { id: id(1, 1), fields: vec![vec![0; VALUE_BYTES_MAX / 2]; 2] };
-    let refused = Rebuild::new(b"k", None).command(&Piece::Entries(vec![entry]));
+    let refused = CommandBuilder::new(b"k", None).command(&Piece::Entries(vec![entry]));
     assert!(matches!(refused, Err(Cause::TooLong { what: "an element", .. })));
 }
 

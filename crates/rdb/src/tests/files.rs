@@ -7,8 +7,8 @@ use std::io::BufReader;
 use super::{field, hash, id, stream, words, zset};
 use crate::write::put_string;
 use crate::{
-    Cause, Counters, Entry, Error, Item, Key, Outline, Piece, Reader, Target, Unsupported, Version,
-    Writer,
+    Cause, Entry, Error, Item, Key, Piece, Reader, StreamMeta, Target, UnsupportedValue,
+    ValueSummary, Version, Writer,
 };
 
 pub(super) const REDIS_7: &[u8] = include_bytes!("../../testdata/redis-7.0.rdb");
@@ -47,14 +47,14 @@ pub(super) fn read(file: &[u8]) -> Result<Contents, Error> {
     }
 }
 
-fn write(contents: &Contents, target: Target) -> Result<Vec<u8>, Unsupported> {
+fn write(contents: &Contents, target: Target) -> Result<Vec<u8>, UnsupportedValue> {
     let mut writer = Writer::new(target);
     writer.aux("name", "value");
     contents.libraries.iter().for_each(|code| writer.library(code));
     for (key, pieces) in contents.keys.values() {
-        let mut outline = Outline::default();
-        pieces.iter().for_each(|piece| outline.add(piece));
-        writer.key(key, outline)?;
+        let mut value_summary = ValueSummary::default();
+        pieces.iter().for_each(|piece| value_summary.add(piece));
+        writer.key(key, value_summary)?;
         pieces.iter().for_each(|piece| writer.piece(piece));
     }
     Ok([writer.take(), writer.finish()].concat())
@@ -107,7 +107,7 @@ fn streams_of_three_servers_are_understood_with_their_groups() {
             entry(id(6, 0), &["a", "9", "b", "9"]),
         ];
         assert_eq!(*entries, Piece::Entries(expected));
-        let expected = Counters { last: id(6, 0), deleted: id(1, 2), added: 4 };
+        let expected = StreamMeta { last: id(6, 0), deleted: id(1, 2), added: 4 };
         assert_eq!(*counters, Piece::Counters(expected));
         assert_eq!(
             (group.last, group.read, idle.last, idle.read),

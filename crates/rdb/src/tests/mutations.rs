@@ -4,7 +4,7 @@
 use std::panic::catch_unwind;
 
 use super::files::{REDIS_7, REDIS_8, VALKEY};
-use crate::{Dump, Error, Fill, Item, Piece, Reader, Rebuild, dump};
+use crate::{CommandBuilder, Dump, Error, Item, Piece, PieceSize, Reader, dump};
 
 const SEEDS: u64 = 3000;
 /// Bytes with a meaning in lengths, listpacks and opcodes.
@@ -59,9 +59,9 @@ fn check(file: &[u8]) -> (u64, bool) {
         };
         match value {
             Ok(value) => {
-                let mut rebuild = Rebuild::new(b"k", None);
+                let mut rebuild = CommandBuilder::new(b"k", None);
                 for piece in &value {
-                    assert!(piece.elements() <= Fill::ELEMENTS_MAX + 1);
+                    assert!(piece.elements() <= PieceSize::ELEMENTS_MAX + 1);
                     rebuild.command(piece).unwrap();
                 }
                 // The first dump may leave out when a consumer was active.

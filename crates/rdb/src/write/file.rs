@@ -1,8 +1,8 @@
 //! Writes an RDB file incrementally.
 
 use super::stream::{self, GroupPart};
-use super::value::{Encoder, Outline};
-use super::{Target, Unsupported, put_number, put_string};
+use super::value::{Encoder, ValueSummary};
+use super::{Target, UnsupportedValue, put_number, put_string};
 use crate::crc;
 use crate::format::{BROKEN_OFF, Version, opcode};
 use crate::piece::{Key, Piece};
@@ -16,7 +16,7 @@ pub struct Writer {
     crc: u64,
     db: Option<u64>,
     /// The value that is being written, and the outline of its pieces so far.
-    value: Option<(Encoder, Outline)>,
+    value: Option<(Encoder, ValueSummary)>,
 }
 
 impl Writer {
@@ -44,13 +44,13 @@ impl Writer {
         put_string(&mut self.buffer, code);
     }
 
-    /// Begins a key. The same pieces that `outline` has counted must follow.
+    /// Begins a key. The same pieces that `value_summary` has counted must follow.
     ///
     /// # Errors
     /// The target's RDB format cannot represent the value.
-    pub fn key(&mut self, key: &Key, outline: Outline) -> Result<(), Unsupported> {
-        if let Some(what) = outline.lacks_form(self.target) {
-            return Err(Unsupported { db: key.db, name: key.name.clone(), what });
+    pub fn key(&mut self, key: &Key, value_summary: ValueSummary) -> Result<(), UnsupportedValue> {
+        if let Some(what) = value_summary.lacks_form(self.target) {
+            return Err(UnsupportedValue { db: key.db, name: key.name.clone(), what });
         }
         if self.db.replace(key.db) != Some(key.db) {
             self.opcode(opcode::DATABASE);
@@ -60,11 +60,11 @@ impl Writer {
             self.opcode(opcode::DEADLINE_MS);
             self.buffer.extend(deadline_ms.to_le_bytes());
         }
-        let encoder = Encoder::new(outline, self.target);
+        let encoder = Encoder::new(value_summary, self.target);
         self.opcode(encoder.form());
         put_string(&mut self.buffer, &key.name);
         encoder.begin(&mut self.buffer);
-        self.value = Some((encoder, Outline::default()));
+        self.value = Some((encoder, ValueSummary::default()));
         Ok(())
     }
 
@@ -120,7 +120,7 @@ impl Writer {
     /// Finishes the current value, if any, and writes `opcode`.
     fn opcode(&mut self, opcode: u8) {
         if let Some((mut encoder, written)) = self.value.take() {
-            assert!(encoder.outline == written, "a value's pieces are those of its outline");
+            assert!(encoder.value_summary == written, "a value's pieces are those of its outline");
             encoder.end(&mut self.buffer);
         }
         self.buffer.push(opcode);

@@ -3,7 +3,7 @@
 use super::listpack::Listpack;
 use super::{put_number, put_string};
 use crate::format::{UNKNOWN, form};
-use crate::piece::{Consumer, Entry, Fill, Group, Id, Pending};
+use crate::piece::{Consumer, Entry, Group, Id, PendingEntry, PieceSize};
 
 /// The most entries of a node, as in Redis.
 const NODE_ENTRIES_MAX: usize = 100;
@@ -17,7 +17,7 @@ pub(super) fn put_id(out: &mut Vec<u8>, id: Id) {
 /// Cuts `entries` into nodes.
 pub(super) fn nodes(mut entries: &[Entry]) -> impl Iterator<Item = &[Entry]> {
     std::iter::from_fn(move || {
-        let mut fill = Fill::default();
+        let mut fill = PieceSize::default();
         let fits = |entry: &&Entry| {
             let has_space = !fill.is_full();
             fill.add(entry.fields.iter().map(Vec::len).sum());
@@ -71,7 +71,7 @@ pub enum GroupPart {
     /// A group without its consumers, and the number of its pending entries.
     Head(Group, u64),
     /// The group's next pending entries, in ID order.
-    Pending(Vec<Pending>),
+    Pending(Vec<PendingEntry>),
     /// The number of consumers in the group.
     Consumers(u64),
     /// A consumer without its pending entries, and their number.

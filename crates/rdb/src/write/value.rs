@@ -13,7 +13,7 @@ const REDIS_FIELD_MS_MAX: u64 = (1 << 48) - 1;
 
 /// The counts and properties of a value that must be known before its first piece is written.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Outline {
+pub struct ValueSummary {
     kind: Option<Kind>,
     /// The number of elements or, for a stream, entries.
     elements: u64,
@@ -27,7 +27,7 @@ pub struct Outline {
     is_disputed: bool,
 }
 
-impl Outline {
+impl ValueSummary {
     /// Returns the outline of a value with `elements` elements that is not a stream and has no
     /// field with a TTL.
     #[must_use]
@@ -91,27 +91,27 @@ impl Outline {
     }
 }
 
-/// Writes the pieces that an [`Outline`] has counted.
+/// Writes the pieces that an [`ValueSummary`] has counted.
 #[derive(Debug)]
 pub(super) struct Encoder {
-    pub(super) outline: Outline,
+    pub(super) value_summary: ValueSummary,
     target: Target,
     /// The group being collected. It is buffered because its pending entries precede its consumers.
     group: Option<Group>,
 }
 
 impl Encoder {
-    pub(super) fn new(outline: Outline, target: Target) -> Self {
-        Self { outline, target, group: None }
+    pub(super) fn new(value_summary: ValueSummary, target: Target) -> Self {
+        Self { value_summary, target, group: None }
     }
 
     pub(super) fn form(&self) -> u8 {
-        match (self.outline.kind.unwrap_or(Kind::String), self.target) {
+        match (self.value_summary.kind.unwrap_or(Kind::String), self.target) {
             (Kind::String, _) => form::STRING,
             (Kind::List, _) => form::LIST,
             (Kind::Set, _) => form::SET,
             (Kind::Zset, _) => form::ZSET,
-            (Kind::Hash, _) if self.outline.earliest_ms.is_none() => form::HASH,
+            (Kind::Hash, _) if self.value_summary.earliest_ms.is_none() => form::HASH,
             (Kind::Hash, Target::Valkey) => form::VALKEY_HASH_WITH_DEADLINES,
             (Kind::Hash, _) => form::HASH_WITH_DEADLINES,
             (Kind::Stream, Target::Any | Target::Redis7) => form::STREAM_2,
@@ -124,12 +124,12 @@ impl Encoder {
         match self.form() {
             form::STRING => {}
             form::MODULE => put_number(out, module::JSON_TEXT),
-            form::STREAM_2 | form::STREAM_3 => put_number(out, self.outline.nodes),
+            form::STREAM_2 | form::STREAM_3 => put_number(out, self.value_summary.nodes),
             form::HASH_WITH_DEADLINES => {
-                out.extend(self.outline.earliest_ms.unwrap_or_default().to_le_bytes());
-                put_number(out, self.outline.elements);
+                out.extend(self.value_summary.earliest_ms.unwrap_or_default().to_le_bytes());
+                put_number(out, self.value_summary.elements);
             }
-            _ => put_number(out, self.outline.elements),
+            _ => put_number(out, self.value_summary.elements),
         }
     }
 
@@ -148,12 +148,12 @@ impl Encoder {
                 stream::put_node(out, node, pack);
             }),
             Piece::Counters(counters) => {
-                put_number(out, self.outline.elements);
+                put_number(out, self.value_summary.elements);
                 put_id(out, counters.last);
-                put_id(out, self.outline.first.unwrap_or_default());
+                put_id(out, self.value_summary.first.unwrap_or_default());
                 put_id(out, counters.deleted);
                 put_number(out, counters.added);
-                put_number(out, self.outline.groups);
+                put_number(out, self.value_summary.groups);
             }
             Piece::Group(piece) => {
                 if let Some(group) = self.group.as_mut().filter(|it| it.name == piece.name) {
@@ -180,7 +180,7 @@ impl Encoder {
     fn field(&self, field: &Field, out: &mut Vec<u8>) {
         let form = self.form();
         if form == form::HASH_WITH_DEADLINES {
-            let both = field.deadline_ms.zip(self.outline.earliest_ms);
+            let both = field.deadline_ms.zip(self.value_summary.earliest_ms);
             put_number(out, both.map_or(0, |(ms, earliest)| ms.saturating_sub(earliest) + 1));
         }
         put_string(out, &field.name);

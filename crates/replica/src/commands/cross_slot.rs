@@ -15,7 +15,7 @@ use quorate_script::sha1_hex;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 pub(crate) use self::history::example;
-pub use self::history::{CrossSlotHistory, ObservedCrossSlotCommand};
+pub use self::history::{CrossSlotCommand, CrossSlotHistory};
 use crate::commands::scripts::code::LuaCodeRef;
 
 /// The first `ALL_JUDGED` requests of each command or script are all checked, and after that only
@@ -137,7 +137,7 @@ pub(crate) fn name_of_script(spec: &Spec, args: Args<'_>) -> String {
 mod tests {
     use std::cell::Cell;
 
-    use quorate_api::scope::CrossSlot;
+    use quorate_api::scope::CrossSlotReport;
 
     use super::*;
 
@@ -146,10 +146,10 @@ mod tests {
         let (found, judged) = (CrossSlotStats::default(), Cell::new(0));
         for _ in 0..100_000 {
             found.judge(CommandId::Mset, || judged.replace(judged.get() + 1) < u32::MAX);
-            assert!(!found.judge(CrossSlot::TRANSACTION, || false));
+            assert!(!found.judge(CrossSlotReport::TRANSACTION, || false));
         }
         assert!(judged.get() < 4000 && found.count().abs_diff(100_000) < 100);
-        assert!(found.judge(CrossSlot::TRANSACTION, || true));
+        assert!(found.judge(CrossSlotReport::TRANSACTION, || true));
 
         let sampled = (0..100_000).filter_map(|_| found.sample_script(b"frequent")).count();
         assert!(sampled < 4000 && found.sample_script(b"rare") == Some(1));

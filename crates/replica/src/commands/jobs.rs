@@ -4,17 +4,17 @@ use std::sync::Arc;
 
 use quorate_consensus::Index;
 use quorate_engine::EngineError;
-use quorate_keyspace::{FetchedRecords, Planned, Usage, Victims};
+use quorate_keyspace::{AccessTable, FetchedRecords, PlanResult, Victims};
 
 use crate::commands::apply::long_entries::LongEntryResult;
 use crate::commands::propose::trial::BuiltEntry;
 use crate::commands::read::deferred::ReadJobResult;
-use crate::commands::read::overtaking::UnappliedWriteKeys;
+use crate::commands::read::overtaking::UnappliedKeys;
 use crate::state::error::ApplyError;
 
 /// The reason why a worker thread fetches an entry's keys.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum KeyPrefetchReason {
+pub(crate) enum PrefetchReason {
     /// The entry will be applied later, and its keys are only prefetched.
     Later,
     /// The entry is next to be applied, so the fetched records must be kept in memory.
@@ -23,7 +23,7 @@ pub(crate) enum KeyPrefetchReason {
 
 pub(crate) enum CommandJob {
     /// The records that the entry at this index will read, fetched from the disk.
-    KeysRead(Index, FetchedRecords, KeyPrefetchReason),
+    KeysRead(Index, FetchedRecords, PrefetchReason),
     /// The replies of the read job with this number, which ran on a worker thread.
     Read(u64, Result<ReadJobResult, EngineError>),
     HousekeepingDue(Result<bool, EngineError>, FetchedRecords),
@@ -41,14 +41,14 @@ pub(crate) enum CommandJob {
     /// The keys to evict.
     Victims(Result<Victims, EngineError>),
     /// The enlarged table of key accesses for eviction, and the old table that it was built from.
-    UsageGrown(Box<Usage>, Arc<Usage>),
+    UsageGrown(Box<AccessTable>, Arc<AccessTable>),
     /// A worker thread has applied an entry that was too slow for the event loop.
     AppliedOnLane(Box<LongEntryResult>),
     /// The keys that the committed but unapplied entries write.
-    WriteSet(Result<Box<UnappliedWriteKeys>, EngineError>),
+    WriteSet(Result<Box<UnappliedKeys>, EngineError>),
     /// The fetched source keys of the command with this number. Their size decides whether the
     /// command is split into many short writes.
     SourcesRead(u64, FetchedRecords),
     /// The plan for building the large value with this ID in many short writes.
-    Planned(u64, Result<Planned, EngineError>),
+    Planned(u64, Result<PlanResult, EngineError>),
 }

@@ -13,10 +13,10 @@
 //! | from | event | to |
 //! | --- | --- | --- |
 //! | idle | no entry is needed, or the entry must wait ([`ProposalReadiness`]) | idle |
-//! | idle | [`EntryBuildStrategy::Direct`], and the entry retries no blocked command | idle, proposed |
-//! | idle | [`EntryBuildStrategy::Direct`], and the entry retries blocked commands | draft |
-//! | idle | [`EntryBuildStrategy::Trial`], with unapplied entries or no work budget left | idle |
-//! | idle | [`EntryBuildStrategy::Trial`] otherwise | trial |
+//! | idle | [`BuildStrategy::Direct`], and the entry retries no blocked command | idle, proposed |
+//! | idle | [`BuildStrategy::Direct`], and the entry retries blocked commands | draft |
+//! | idle | [`BuildStrategy::Trial`], with unapplied entries or no work budget left | idle |
+//! | idle | [`BuildStrategy::Trial`] otherwise | trial |
 //! | trial | the trial builds an entry | draft |
 //! | trial | the trial must be repeated | idle, requeued |
 //! | draft | all blocked clients are confirmed, and the log accepts the entry | idle, proposed |
@@ -37,33 +37,30 @@ use quorate_api::Error;
 use quorate_api::error::DISK_FULL;
 use quorate_consensus::{Group, ProposeError};
 
-use self::carried::BlockedCommandRetries;
+use self::carried::BlockedRetries;
 use self::decision::{
-    EntryBuildStrategy, EntryCommandSelection, LeaderStatus, NextEntryReasons,
-    PredictedEntryEffects, ProposalReadiness, QueuedCommands, SelectedBlockedRetries,
-    TrialExecutionReason,
+    BuildStrategy, CommandSelection, LeaderStatus, NextEntryReasons, PredictedEffects,
+    ProposalReadiness, QueuedCommands, SelectedRetries, TrialReason,
 };
-use self::draft::{Draft, EntryBuildMethod};
-use self::free_space::{DataGrowthAllowance, DataLimitTracker, EntryGrowthBounds};
-use self::trial::{BlockedClientsView, BuiltEntry, ServedBlockedClients};
+use self::draft::{BuildMethod, DraftEntry};
+use self::free_space::{DataLimitTracker, EntryGrowthBounds, GrowthAllowance};
+use self::trial::{BlockedClientsView, BuiltEntry, ServedClients};
 use self::trying::{Trial, TrialEntryInput};
 use crate::commands::apply::queue::ApplyQueue;
 use crate::commands::scripts::ScriptRuntime;
-use crate::commands::tickets::Tickets;
+use crate::commands::tickets::BlockedCommands;
 use crate::commands::tickets::clients::BlockedClients;
 use crate::commands::tickets::queue::{ATTEMPTS_MAX, BlockedCommandQueue, BlockedRetryBatch};
 use crate::commands::tickets::waiting::BlockedCommandIndex;
 use crate::commands::write::batch::NextEntryBatches;
-use crate::commands::write::cleaning::{
-    ExpiryCleanupScheduler, indexing_step, indexing_with_writes,
-};
-use crate::commands::write::eviction::EvictionCoordinator;
-use crate::commands::write::in_flight::Proposed;
+use crate::commands::write::cleaning::{CleanupScheduler, indexing_step, indexing_with_writes};
+use crate::commands::write::eviction::Evictor;
+use crate::commands::write::in_flight::ProposedEntry;
 use crate::commands::write::inbound::LeaderQueue;
 use crate::commands::write::writes::refuse;
 use crate::context::effects::FatalError;
 use crate::context::local::ReplicaContext;
-use crate::context::service::{Action, Class};
+use crate::context::service::{Action, CommandClass};
 use crate::encoding::entry::{self, ApplyDurationClass, WorkEstimate};
 use crate::encoding::format::CARRIED_FORMAT;
 use crate::encoding::frames::ForwardRefusal;
@@ -78,7 +75,7 @@ pub(crate) enum NextEntry {
         needs_trial: bool,
     },
     Trial(Box<Trial>),
-    Draft(Box<Draft>),
+    Draft(Box<DraftEntry>),
 }
 
 impl Default for NextEntry {
@@ -124,14 +121,14 @@ pub(crate) struct Proposer<'a> {
     pub(crate) queue: &'a mut BlockedCommandQueue,
     pub(crate) clients: &'a mut BlockedClients,
     pub(crate) scripts: &'a mut ScriptRuntime,
-    pub(crate) cleanup: &'a mut ExpiryCleanupScheduler,
+    pub(crate) cleanup: &'a mut CleanupScheduler,
     pub(crate) limit: &'a mut DataLimitTracker,
-    pub(crate) eviction: &'a mut EvictionCoordinator,
+    pub(crate) eviction: &'a mut Evictor,
     pub(crate) apply_queue: &'a mut ApplyQueue,
 }
 
 /// The result of the eviction check that precedes each entry.
-enum EvictionCheckOutcome {
+enum EvictionCheck {
     /// The leader may build the entry with the queued writes.
     Proceed,
     /// The writes must wait, and nothing was proposed.
@@ -189,8 +186,8 @@ impl LeaderStatus for ReplicaLeaderStatus<'_> {
 }
 
 impl Proposer<'_> {
-    pub(crate) fn tickets(&mut self) -> Tickets<'_> {
-        Tickets { on: self.on, clients: self.clients, queue: Some(self.queue) }
+    pub(crate) fn tickets(&mut self) -> BlockedCommands<'_> {
+        BlockedCommands { on: self.on, clients: self.clients, queue: Some(self.queue) }
     }
 
     /// Performs the leader's periodic work.
@@ -212,14 +209,14 @@ impl Proposer<'_> {
         if let NextEntry::Draft(_) = self.next_entry {
             return Ok(self.poll_draft(cx));
         }
-        if self.on.service.action(Class::FreeingWrite) != Action::Execute {
+        if self.on.service.action(CommandClass::FreeingWrite) != Action::Execute {
             return Ok(false);
         }
         if self.on.keyspace().eviction_policy().evicts() {
             match self.evict_before_writes() {
-                EvictionCheckOutcome::Proceed => {}
-                EvictionCheckOutcome::Wait => return Ok(false),
-                EvictionCheckOutcome::Proposed => return Ok(true),
+                EvictionCheck::Proceed => {}
+                EvictionCheck::Wait => return Ok(false),
+                EvictionCheck::Proposed => return Ok(true),
             }
         }
         let demand = self.entry_demand();
@@ -311,21 +308,19 @@ impl Proposer<'_> {
         // for the earlier entries instead of repeating the prediction in every event loop
         // iteration.
         let deferred = match &plan {
-            EntryBuildStrategy::Trial(reason) if !is_applied || self.on.is_turn_spent() => {
-                Some(reason)
-            }
-            EntryBuildStrategy::Trial(_) | EntryBuildStrategy::Direct(..) => None,
+            BuildStrategy::Trial(reason) if !is_applied || self.on.is_turn_spent() => Some(reason),
+            BuildStrategy::Trial(_) | BuildStrategy::Direct(..) => None,
         };
         let queue = &mut *self.queue;
-        queue.needs_trial = matches!(deferred, Some(TrialExecutionReason::UnpredictableRetries));
+        queue.needs_trial = matches!(deferred, Some(TrialReason::UnpredictableRetries));
         let NextEntry::Idle { needs_trial } = self.next_entry else {
             unreachable!("the leader builds one entry at a time")
         };
-        *needs_trial = matches!(deferred, Some(TrialExecutionReason::UnpredictableWrites));
-        if matches!(plan, EntryBuildStrategy::Trial(_)) {
+        *needs_trial = matches!(deferred, Some(TrialReason::UnpredictableWrites));
+        if matches!(plan, BuildStrategy::Trial(_)) {
             debug_assert_eq!(
                 attempts.is_empty(),
-                scope == EntryCommandSelection::WithWrites,
+                scope == CommandSelection::WithWrites,
                 "a trial begins with either retries or writes"
             );
             queue.give_back(&attempts);
@@ -334,24 +329,23 @@ impl Proposer<'_> {
             }
             // Retry at most one blocked command. The speculative execution finds the other blocked
             // clients itself, in the order in which they can be served.
-            attempts = queue.take_ready(usize::from(scope == EntryCommandSelection::RetriesOnly));
+            attempts = queue.take_ready(usize::from(scope == CommandSelection::RetriesOnly));
         }
         queue.gives_way = false;
         self.eviction.note_entry();
         self.on.count_arguments(self.writes.next_work().args + attempts.work.args);
         let batches = match scope {
-            EntryCommandSelection::WithWrites => self.writes.take_next(),
-            EntryCommandSelection::RetriesOnly => None,
+            CommandSelection::WithWrites => self.writes.take_next(),
+            CommandSelection::RetriesOnly => None,
         };
         let taken = NextEntryBatches { attempts, ..batches.unwrap_or_default() };
         let known = match plan {
-            EntryBuildStrategy::Direct(_, PredictedEntryEffects { carried, bounds }) => {
+            BuildStrategy::Direct(_, PredictedEffects { carried, bounds }) => {
                 return Ok(self.build_directly(taken, carried, bounds, housekeeping));
             }
-            EntryBuildStrategy::Trial(TrialExecutionReason::Scripts { known }) => known,
-            EntryBuildStrategy::Trial(
-                TrialExecutionReason::UnpredictableWrites
-                | TrialExecutionReason::UnpredictableRetries,
+            BuildStrategy::Trial(TrialReason::Scripts { known }) => known,
+            BuildStrategy::Trial(
+                TrialReason::UnpredictableWrites | TrialReason::UnpredictableRetries,
             ) => None,
         };
         self.start_trial(taken, space, known, has_clients)
@@ -362,7 +356,7 @@ impl Proposer<'_> {
     fn build_directly(
         &mut self,
         mut taken: NextEntryBatches,
-        carried: BlockedCommandRetries,
+        carried: BlockedRetries,
         bounds: EntryGrowthBounds,
         housekeeping: bool,
     ) -> bool {
@@ -371,16 +365,15 @@ impl Proposer<'_> {
             self.seal(&mut entry);
             self.queue.has_left_clients = false;
             let made = BuiltEntry { entry, bounds, ..BuiltEntry::default() };
-            self.propose_entry(taken, made, EntryBuildMethod::Arguments { housekeeping });
+            self.propose_entry(taken, made, BuildMethod::Arguments { housekeeping });
             return true;
         }
         let mut entry = taken.encode(carried.work.cost);
         self.seal(&mut entry);
         let entry = carried.put_into(entry);
-        let served =
-            ServedBlockedClients { carried: carried.tickets, ..ServedBlockedClients::default() };
+        let served = ServedClients { carried: carried.tickets, ..ServedClients::default() };
         let made = BuiltEntry { entry, bounds, served, ..BuiltEntry::default() };
-        self.submit_draft(taken, made, EntryBuildMethod::Arguments { housekeeping })
+        self.submit_draft(taken, made, BuildMethod::Arguments { housekeeping })
     }
 
     /// Starts the speculative execution (trial) of the batches `taken`. `has_clients` is true if
@@ -388,7 +381,7 @@ impl Proposer<'_> {
     fn start_trial(
         &mut self,
         taken: NextEntryBatches,
-        space: DataGrowthAllowance,
+        space: GrowthAllowance,
         known: Option<EntryGrowthBounds>,
         has_clients: bool,
     ) -> Result<bool, FatalError> {
@@ -412,22 +405,22 @@ impl Proposer<'_> {
 
     /// Proposes an eviction entry if keys were selected for eviction, and decides whether the
     /// queued writes must wait. Runs before each entry, unless the policy is `noeviction`.
-    fn evict_before_writes(&mut self) -> EvictionCheckOutcome {
+    fn evict_before_writes(&mut self) -> EvictionCheck {
         let (on, is_busy) = (&*self.on, self.apply_queue.is_busy());
         let Some(holds) = self.eviction.holds_writes(on, &self.writes, self.cleanup, is_busy)
         else {
-            return EvictionCheckOutcome::Proceed;
+            return EvictionCheck::Proceed;
         };
         let housekeeping = self.cleanup.is_wanted(&*on.env.clock);
         // Housekeeping, and reads that need a timestamp, get an entry even while the writes wait
         // for eviction.
         if !(self.eviction.has_victims() || (holds && (housekeeping || on.is_timestamp_wanted()))) {
-            return if holds { EvictionCheckOutcome::Wait } else { EvictionCheckOutcome::Proceed };
+            return if holds { EvictionCheck::Wait } else { EvictionCheck::Proceed };
         }
-        let Some(group) = self.on.group.as_mut() else { return EvictionCheckOutcome::Proceed };
+        let Some(group) = self.on.group.as_mut() else { return EvictionCheck::Proceed };
         match group.accepts(0) {
             // The disk is full, so the caller rejects the writes instead of making them wait.
-            Err(ProposeError::Full) => EvictionCheckOutcome::Proceed,
+            Err(ProposeError::Full) => EvictionCheck::Proceed,
             // Never propose during a speculative execution, because its entry must get the next
             // index.
             Ok(()) if !group.is_writing() && self.next_entry.is_idle() => {
@@ -437,11 +430,11 @@ impl Proposer<'_> {
                 self.propose_entry(
                     NextEntryBatches::default(),
                     BuiltEntry { entry, ..BuiltEntry::default() },
-                    EntryBuildMethod::Arguments { housekeeping },
+                    BuildMethod::Arguments { housekeeping },
                 );
-                EvictionCheckOutcome::Proposed
+                EvictionCheck::Proposed
             }
-            _ => EvictionCheckOutcome::Wait,
+            _ => EvictionCheck::Wait,
         }
     }
 
@@ -453,12 +446,7 @@ impl Proposer<'_> {
     }
 
     /// Proposes the entry `made`, which was built from the batches `taken` and has its timestamp.
-    fn propose_entry(
-        &mut self,
-        taken: NextEntryBatches,
-        made: BuiltEntry,
-        source: EntryBuildMethod,
-    ) {
+    fn propose_entry(&mut self, taken: NextEntryBatches, made: BuiltEntry, source: BuildMethod) {
         assert!(self.next_entry.is_idle(), "a trial or draft needs this log index");
         let BuiltEntry { entry: mut bytes, messages, bounds, .. } = made;
         let NextEntryBatches { attempts, mut batch, inbound } = taken;
@@ -468,14 +456,15 @@ impl Proposer<'_> {
         let for_writes = indexing_with_writes(on, bytes.len(), cleanup.have_left_some());
         if cleanup.go_with(bytes.len())
             || for_writes.is_some()
-            || matches!(source, EntryBuildMethod::Arguments { housekeeping: true })
+            || matches!(source, BuildMethod::Arguments { housekeeping: true })
         {
             let mut round = cleanup.begin(next, since, on.keyspace().records_put());
             let steps = indexing_step(on, round.clear_max).into_iter().chain(for_writes);
             round.indexing = steps.max_by_key(|step| step.records_max).unwrap_or_default();
             entry::put_housekeep(&mut bytes, round);
         }
-        let answers = batch.waiters.len() + inbound.iter().map(|one| one.answers).sum::<usize>();
+        let answers =
+            batch.reply_handles.len() + inbound.iter().map(|one| one.answers).sum::<usize>();
         if answers > 0 {
             writes.own.group_commit.reset();
         }
@@ -485,9 +474,17 @@ impl Proposer<'_> {
         match group.propose(bytes) {
             Ok((index, term)) => {
                 batch.share_with(|| group.last_proposal().expect("the entry was just appended"));
-                let is_killed = source == EntryBuildMethod::Trial { is_killed: true };
-                let entry =
-                    Proposed { index, term, batch, is_killed, answers, messages, bounds, since };
+                let is_killed = source == BuildMethod::Trial { is_killed: true };
+                let entry = ProposedEntry {
+                    index,
+                    term,
+                    batch,
+                    is_killed,
+                    answers,
+                    messages,
+                    bounds,
+                    since,
+                };
                 writes.own.in_flight.push_proposed(entry);
             }
             Err(error) => {
@@ -512,18 +509,15 @@ impl Proposer<'_> {
 
 /// Classifies the retries of blocked commands (`attempts`) that were just removed from `queue`.
 #[inline]
-fn selected_retries(
-    queue: &BlockedCommandQueue,
-    attempts: &BlockedRetryBatch,
-) -> SelectedBlockedRetries {
+fn selected_retries(queue: &BlockedCommandQueue, attempts: &BlockedRetryBatch) -> SelectedRetries {
     if attempts.is_empty() {
-        SelectedBlockedRetries::None
+        SelectedRetries::None
     } else if queue.has_left_clients {
-        SelectedBlockedRetries::Continued
+        SelectedRetries::Continued
     } else if queue.has_more() {
-        SelectedBlockedRetries::Partial
+        SelectedRetries::Partial
     } else {
-        SelectedBlockedRetries::All
+        SelectedRetries::All
     }
 }
 
@@ -533,19 +527,19 @@ fn selected_retries(
 fn predict(
     (on, writes): (&ReplicaContext, &LeaderQueue<'_>),
     waiting: Option<&BlockedCommandIndex>,
-    space: DataGrowthAllowance,
+    space: GrowthAllowance,
     attempts: &BlockedRetryBatch,
-    scope: EntryCommandSelection,
-) -> Option<PredictedEntryEffects> {
-    let with_writes = scope == EntryCommandSelection::WithWrites;
-    let mut carried = BlockedCommandRetries::default();
+    scope: CommandSelection,
+) -> Option<PredictedEffects> {
+    let with_writes = scope == CommandSelection::WithWrites;
+    let mut carried = BlockedRetries::default();
     if let Some(waiting) = waiting {
         let mut work = if with_writes { writes.next_work() } else { WorkEstimate::default() };
         work.add(attempts.work);
         let batches = writes.next_parts().filter(|_| with_writes);
         let batches = &mut std::iter::once(&*attempts.parts).chain(batches);
-        carried = BlockedCommandRetries::of_plain_pushes(waiting, on.keyspace(), batches, work)?;
+        carried = BlockedRetries::of_plain_pushes(waiting, on.keyspace(), batches, work)?;
     }
     let bounds = space.bounds(on, writes, attempts, with_writes.then_some(&carried))?;
-    Some(PredictedEntryEffects { carried, bounds })
+    Some(PredictedEffects { carried, bounds })
 }

@@ -17,14 +17,14 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use quorate_api::{Answer, Error};
-use quorate_consensus::planted::{self, Planted};
+use quorate_consensus::planted::{self, PlantedBug};
 use quorate_consensus::{Group, Index};
-use quorate_engine::{Deferral, EngineError};
+use quorate_engine::{DeferReason, EngineError};
 use quorate_env::Mono;
 use quorate_keyspace::Read;
 
 use crate::commands::apply::queue::ApplyQueue;
-use crate::commands::read::reads::{ReadBatch, ReadQueues, ReadsAwaitingApply};
+use crate::commands::read::reads::{ConfirmedReads, ReadBatch, ReadQueues};
 use crate::commands::scripts::ScriptRuntime;
 use crate::context::disk_state::DiskState;
 use crate::context::effects::FatalError;
@@ -37,7 +37,7 @@ use crate::state::rights;
 
 /// A read that is ready to execute.
 struct ExecutableRead<'a> {
-    waiter: ReplyHandle,
+    reply_handle: ReplyHandle,
     part: &'a [u8],
     /// The leader's time at which the read evaluates expiry.
     now_ms: u64,
@@ -73,7 +73,7 @@ impl ReadQueues {
             any = true;
         }
         let applied =
-            if planted::is(Planted::ReadBeforeApplied) { Index(u64::MAX) } else { on.applied() };
+            if planted::is(PlantedBug::ReadBeforeApplied) { Index(u64::MAX) } else { on.applied() };
         while let Some(ready) = self.pop_ready(applied, on.keyspace().timestamp_ms()) {
             self.execute(on, scripts, ready.batch, ready.now_ms)?;
             any = true;
@@ -84,7 +84,7 @@ impl ReadQueues {
     /// Takes the reads that need no read index, unless they are stale reads on a follower that
     /// briefly wait for recent entries to be applied.
     fn take_due_immediate(&mut self, on: &mut ReplicaContext) -> Option<ReadBatch> {
-        let reads = self.immediate.waiters.len();
+        let reads = self.immediate.reply_handles.len();
         if reads > 0 && self.freshness.should_wait(on, reads) && !self.may_overtake_immediate() {
             return None;
         }
@@ -96,11 +96,11 @@ impl ReadQueues {
     /// True if a session has both a read that needs no read index and a read that has one. The
     /// second read could overtake the first if the first were delayed.
     fn may_overtake_immediate(&self) -> bool {
-        let mut indexed = self.indexed.iter().flat_map(|it| &it.batch.waiters).peekable();
+        let mut indexed = self.indexed.iter().flat_map(|it| &it.batch.reply_handles).peekable();
         indexed.peek().is_some() && {
             let sessions =
-                BTreeSet::from_iter(self.immediate.waiters.iter().map(ReplyHandle::session));
-            indexed.any(|waiter| sessions.contains(&waiter.session()))
+                BTreeSet::from_iter(self.immediate.reply_handles.iter().map(ReplyHandle::session));
+            indexed.any(|reply_handle| sessions.contains(&reply_handle.session()))
         }
     }
 
@@ -114,7 +114,7 @@ impl ReadQueues {
     ) -> Result<(), FatalError> {
         let mut parts = PartDecoder::bare(&batch.parts, std::mem::take(&mut self.spans));
         let (budget, mut scripts_since) = (on.read_budget(), None);
-        for waiter in batch.waiters.drain(..) {
+        for reply_handle in batch.reply_handles.drain(..) {
             let start = parts.position();
             on.machine.hint(&mut parts);
             let part = parts.next().map_err(|error| {
@@ -123,20 +123,20 @@ impl ReadQueues {
             let Some(part) = part else { break };
             let (keyspace, has_scripts) = (on.keyspace(), part.has_scripts());
             if let Err(error) = rights::check(keyspace, on.machine.catalog(), &parts, &part)
-                && !planted::is(Planted::MisroutedReadAnswered)
+                && !planted::is(PlantedBug::MisroutedReadAnswered)
             {
                 self.served += 1;
-                on.answer(waiter, Err(error));
+                on.answer(reply_handle, Err(error));
                 continue;
             }
             let encoded = batch.parts.get(start..parts.position()).unwrap_or_default();
-            let read = ExecutableRead { waiter, part: encoded, now_ms };
-            if let Some(timestamp_ms) = read.waiter.must_wait() {
+            let read = ExecutableRead { reply_handle, part: encoded, now_ms };
+            if let Some(timestamp_ms) = read.reply_handle.must_wait() {
                 self.park_read(on, read, timestamp_ms);
                 continue;
             }
-            if read.waiter.follows_passed(keyspace.applied()) {
-                on.relay(read.waiter, encoded.to_vec(), batch.since);
+            if read.reply_handle.follows_passed(keyspace.applied()) {
+                on.relay(read.reply_handle, encoded.to_vec(), batch.since);
                 continue;
             }
             let outcome = if has_scripts {
@@ -151,10 +151,10 @@ impl ReadQueues {
                 Ok(Read::Reply(reply))
                     if on.settings.buffers.is_over_limit()
                         && !has_scripts
-                        && read.waiter.lacks_space_for(&reply) =>
+                        && read.reply_handle.lacks_space_for(&reply) =>
                 {
                     on.free(Box::new(reply));
-                    self.deferred.defer(on, read, &part, Deferral::OverBudget, None);
+                    self.deferred.defer(on, read, &part, DeferReason::OverBudget, None);
                 }
                 Ok(outcome) => self.finish(on, read, outcome),
                 Err(EngineError::Deferred(cause)) => {
@@ -187,29 +187,29 @@ impl ReadQueues {
     #[inline]
     fn answer_read(&mut self, on: &mut ReplicaContext, read: ExecutableRead<'_>, answer: Answer) {
         self.served += 1;
-        read.waiter.keep_part(read.now_ms, read.part);
-        on.answer(read.waiter, answer);
+        read.reply_handle.keep_part(read.now_ms, read.part);
+        on.answer(read.reply_handle, answer);
     }
 
     /// Queues a read, and the later reads of its session, to run again once an entry with a
     /// timestamp of at least `timestamp_ms` is applied.
     fn park_read(&mut self, on: &ReplicaContext, read: ExecutableRead<'_>, timestamp_ms: u64) {
-        let ExecutableRead { waiter, part, now_ms } = read;
+        let ExecutableRead { reply_handle, part, now_ms } = read;
         let (later, index, now_ms) =
-            (waiter.park(timestamp_ms), Index(0), now_ms.max(timestamp_ms));
-        let is_same = |last: &&mut ReadsAwaitingApply| {
+            (reply_handle.park(timestamp_ms), Index(0), now_ms.max(timestamp_ms));
+        let is_same = |last: &&mut ConfirmedReads| {
             (last.index, last.timestamp_ms, last.now_ms) == (index, timestamp_ms, now_ms)
         };
         if let Some(last) = self.indexed.back_mut().filter(is_same) {
-            last.batch.push(|| on.now(), waiter, |out| out.extend_from_slice(part));
+            last.batch.push(|| on.now(), reply_handle, |out| out.extend_from_slice(part));
         } else {
-            let batch = ReadBatch::of(waiter, part, on.now());
-            let reads = ReadsAwaitingApply { index, timestamp_ms, now_ms, batch, is_judged: false };
+            let batch = ReadBatch::of(reply_handle, part, on.now());
+            let reads = ConfirmedReads { index, timestamp_ms, now_ms, batch, is_judged: false };
             self.indexed.push_back(reads);
         }
-        for ReadToReexecute { waiter, now_ms, part, answer } in later {
+        for ReadToReexecute { reply_handle, now_ms, part, answer } in later {
             on.free(Box::new(answer.0));
-            self.park_read(on, ExecutableRead { waiter, part: &part, now_ms }, timestamp_ms);
+            self.park_read(on, ExecutableRead { reply_handle, part: &part, now_ms }, timestamp_ms);
         }
     }
 
@@ -220,9 +220,10 @@ impl ReadQueues {
             Some(group) if on.disk_state() < DiskState::Unwritable => group.last().0.max(applied),
             _ => applied,
         };
-        for ReadBatch { parts, waiters, since } in self.take_indexed(|one| one.index > last) {
-            for (waiter, (part, _)) in waiters.into_iter().zip(entry::requests(&parts)) {
-                on.relay(waiter, part.to_vec(), since);
+        for ReadBatch { parts, reply_handles, since } in self.take_indexed(|one| one.index > last) {
+            for (reply_handle, (part, _)) in reply_handles.into_iter().zip(entry::requests(&parts))
+            {
+                on.relay(reply_handle, part.to_vec(), since);
             }
         }
     }
@@ -230,10 +231,12 @@ impl ReadQueues {
     /// On each tick: fails overdue reads, and repeats requests to the leader that may be lost.
     pub(crate) fn on_tick(&mut self, on: &mut ReplicaContext) {
         if let Some(limit) = on.now().0.checked_sub(on.timeout(Progress::Waiting)) {
-            for ReadBatch { parts, waiters, since } in self.take_overdue(Mono(limit)) {
+            for ReadBatch { parts, reply_handles, since } in self.take_overdue(Mono(limit)) {
                 let error = on.no_leader();
-                for (waiter, (part, _)) in waiters.into_iter().zip(entry::requests(&parts)) {
-                    on.expire_read(waiter, part, since, &error);
+                for (reply_handle, (part, _)) in
+                    reply_handles.into_iter().zip(entry::requests(&parts))
+                {
+                    on.expire_read(reply_handle, part, since, &error);
                 }
             }
         }
@@ -253,7 +256,7 @@ impl ReadQueues {
         for batch in
             waiting.into_iter().chain(self.deferred.take_all()).chain([ReadBatch::recalled(on)])
         {
-            on.answer_all(batch.waiters, error);
+            on.answer_all(batch.reply_handles, error);
         }
     }
 }

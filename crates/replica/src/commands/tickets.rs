@@ -45,14 +45,14 @@ use crate::state::machine::is_nothing;
 
 /// The blocked commands of this node's clients, and on the leader those of all members. A leader
 /// is also the node of its own clients, so each side may send messages to the other.
-pub(crate) struct Tickets<'a> {
+pub(crate) struct BlockedCommands<'a> {
     pub(crate) on: &'a mut ReplicaContext,
     pub(crate) clients: &'a mut BlockedClients,
     /// The leader's queue, or `None` on any other member.
     pub(crate) queue: Option<&'a mut BlockedCommandQueue>,
 }
 
-impl Tickets<'_> {
+impl BlockedCommands<'_> {
     /// Handles a message about blocked commands from member `from`.
     pub(crate) fn hear(&mut self, from: NodeId, message: BlockedCommandMessage) {
         match message {
@@ -112,8 +112,8 @@ impl Tickets<'_> {
             self.attempted(ticket, answer);
         }
         if let EntryBody::Normal(bytes) = &entry.body {
-            for (waiter, ticket, part) in waiting {
-                self.begin_to_wait(waiter, ticket, bytes.get(part).unwrap_or_default());
+            for (reply_handle, ticket, part) in waiting {
+                self.begin_to_wait(reply_handle, ticket, bytes.get(part).unwrap_or_default());
             }
         }
     }

@@ -7,7 +7,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use quorate_api::Reply;
-use quorate_api::acl::{AclVersion, DEFAULT_USER, Roster};
+use quorate_api::acl::{AclVersion, DEFAULT_USER, SharedUsers};
 use quorate_consensus::log::LogWriteId;
 use quorate_consensus::peers::LinkKind;
 use quorate_consensus::{Index, NodeId};
@@ -16,7 +16,7 @@ use quorate_keyspace::Keyspace;
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::context::local::ReplicaContext;
-use crate::context::session::{ReplyHandle, SharedSessionState};
+use crate::context::session::{ReplyHandle, SharedSession};
 use crate::encoding::entry::AclPreconditions;
 use crate::encoding::frames::Frame;
 
@@ -26,16 +26,16 @@ const SPREAD_TIME: Duration = Duration::from_secs(5);
 
 /// The user ID and the conditions (ACL version and scope) that are logged with a command.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct UserAndAclPreconditions {
+pub(crate) struct UserConditions {
     pub(crate) conditions: AclPreconditions,
     /// The hash of the user name, or 0 for `default` and for users without a record.
     pub(crate) user: u64,
 }
 
-impl UserAndAclPreconditions {
-    /// Returns the user ID and conditions for the next command of the session `pipeline`.
-    pub(crate) fn of(keyspace: &Keyspace, pipeline: &SharedSessionState) -> Self {
-        let (users, conditions) = (keyspace.users(), pipeline.conditions());
+impl UserConditions {
+    /// Returns the user ID and conditions for the next command of the session `shared_session`.
+    pub(crate) fn of(keyspace: &Keyspace, shared_session: &SharedSession) -> Self {
+        let (users, conditions) = (keyspace.users(), shared_session.conditions());
         match conditions.acl_version {
             // While the `default` user has no stored record, its commands need no explicit ACL
             // version.
@@ -59,7 +59,7 @@ impl UserAndAclPreconditions {
 /// An ACL change by a client of this node, whose reply waits until the other members apply it.
 #[derive(Debug)]
 struct PendingAclChange {
-    waiter: ReplyHandle,
+    reply_handle: ReplyHandle,
     reply: Reply,
     index: Index,
     missing: BTreeSet<NodeId>,
@@ -70,7 +70,7 @@ struct PendingAclChange {
 #[derive(Debug, Default)]
 pub(crate) struct AclChangeTracker {
     /// The ACL users as of the applied state, published for this node's protocol front-ends.
-    pub(crate) roster: Rc<Roster>,
+    pub(crate) roster: Rc<SharedUsers>,
     spreading: Vec<PendingAclChange>,
     /// The members that await confirmation that this node has applied an index.
     asked: Vec<(NodeId, Index)>,
@@ -99,8 +99,8 @@ impl AclChangeTracker {
         let others = on.others().filter(|node| on.is_reachable(*node));
         let missing: BTreeSet<_> =
             others.filter(|node| on.send_frame(*node, LinkKind::Control, &ask)).collect();
-        self.spreading.extend(changes.into_iter().map(|(waiter, reply)| PendingAclChange {
-            waiter,
+        self.spreading.extend(changes.into_iter().map(|(reply_handle, reply)| PendingAclChange {
+            reply_handle,
             reply,
             index,
             missing: missing.clone(),
@@ -148,7 +148,7 @@ impl AclChangeTracker {
         };
         let done: Vec<_> = self.spreading.extract_if(.., is_done).collect();
         let any = !done.is_empty();
-        for PendingAclChange { waiter, reply, missing, .. } in done {
+        for PendingAclChange { reply_handle, reply, missing, .. } in done {
             if !missing.is_empty() {
                 let members =
                     Vec::from_iter(missing.iter().map(|node| on.name_of(*node))).join(", ");
@@ -158,21 +158,21 @@ impl AclChangeTracker {
                     "members have not applied a change of users in time"
                 );
             }
-            on.answer(waiter, Ok(reply));
+            on.answer(reply_handle, Ok(reply));
         }
         any
     }
 
     /// Sends the delayed replies when this node stops. The changes are applied, so they succeed.
     pub(crate) fn end(&mut self, on: &mut ReplicaContext) {
-        for PendingAclChange { waiter, reply, .. } in std::mem::take(&mut self.spreading) {
-            on.answer(waiter, Ok(reply));
+        for PendingAclChange { reply_handle, reply, .. } in std::mem::take(&mut self.spreading) {
+            on.answer(reply_handle, Ok(reply));
         }
     }
 
     /// Stops waiting for a member that has become unreachable, and drops its requests.
     pub(crate) fn member_lost(&mut self, node: NodeId) {
-        self.asked.retain(|(asker, _)| *asker != node);
+        self.asked.retain(|(index_waiter, _)| *index_waiter != node);
         for change in &mut self.spreading {
             change.missing.remove(&node);
         }

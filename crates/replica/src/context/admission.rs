@@ -26,7 +26,7 @@ use self::sizing::WindowSizer;
 pub(crate) use self::turns::{AdmissionQueue, UserConnectionKey};
 use self::window::AdmissionWindow;
 use crate::context::local::ReplicaContext;
-use crate::context::session::{JobCounts, SharedSessionState};
+use crate::context::session::{JobCounts, SharedSession};
 
 /// Counts the write cost of one ACL user whose sessions use this replica.
 #[derive(Debug)]
@@ -41,7 +41,7 @@ pub(crate) struct AdmissionControl {
     pub(crate) window: Rc<AdmissionWindow>,
     pub(crate) jobs: Rc<JobCounts>,
     pub(crate) sizing: WindowSizer,
-    pub(crate) turns: AdmissionQueue<SharedSessionState>,
+    pub(crate) turns: AdmissionQueue<SharedSession>,
     users: BTreeMap<Bytes, Rc<UserCostCounter>>,
 }
 
@@ -60,7 +60,7 @@ impl AdmissionControl {
     }
 
     /// Empties the admission queue, and returns its sessions.
-    pub(crate) fn take_all(&mut self) -> Vec<SharedSessionState> {
+    pub(crate) fn take_all(&mut self) -> Vec<SharedSession> {
         let sessions = Vec::from_iter(self.turns.take_all());
         sessions.iter().for_each(|session| drop(session.leave_queue()));
         self.window.set_contended(false);

@@ -12,7 +12,7 @@ use quorate_env::Mono;
 const LATELY: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Default)]
-pub(crate) struct ServingReadinessState {
+pub(crate) struct Availability {
     /// Describes what this node is waiting for until it joins a cluster.
     pub(crate) waits_for: String,
     /// Why the node has closed this replica to clients, although it is a member.
@@ -33,7 +33,7 @@ pub(crate) struct ServingReadinessState {
     held_back: Option<NoCampaignReason>,
 }
 
-impl ServingReadinessState {
+impl Availability {
     pub(crate) fn new(waits_for: String, now: Mono) -> Self {
         Self { waits_for, led_at: now, ..Self::default() }
     }

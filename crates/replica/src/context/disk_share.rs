@@ -14,7 +14,7 @@
 use std::time::Duration;
 
 use quorate_api::size;
-use quorate_consensus::planted::{self, Planted};
+use quorate_consensus::planted::{self, PlantedBug};
 use quorate_consensus::{Group, Index, SnapshotMetadata};
 use quorate_engine::EngineStats;
 use quorate_env::Mono;
@@ -22,7 +22,7 @@ use quorate_env::Mono;
 use crate::context::disk_state::Disks;
 use crate::context::effects::FatalError;
 use crate::context::local::{ReplicaContext, reserve};
-use crate::context::memory_share::ReplicaMemoryBudget;
+use crate::context::memory_share::MemoryBudget;
 
 /// The pause before a snapshot or flush is retried after a failure, such as a full disk.
 pub(crate) const RETRY: Duration = Duration::from_secs(5);
@@ -59,7 +59,7 @@ const MERGED_PART: u64 = 2;
 
 /// The disk space that the state needs, excluding the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct StateDiskRequirements {
+pub(crate) struct StateDiskSpace {
     /// The bytes that the next snapshot or flush must write before the log can be compacted.
     next: u64,
     /// The measured size of the existing files, which stay on disk until `next` is written.
@@ -70,7 +70,7 @@ pub(crate) struct StateDiskRequirements {
     log_min: u64,
 }
 
-impl StateDiskRequirements {
+impl StateDiskSpace {
     /// The space needed by a state that is saved as snapshot files. The newest file has `last`
     /// bytes.
     pub(crate) fn in_files(stats: &EngineStats, last: u64, log_min: u64) -> Self {
@@ -119,13 +119,13 @@ impl DiskUsage {
 
 /// The largest recent measurement of the available disk space: see [`FREED_WITHIN`].
 #[derive(Clone, Copy, Debug, Default)]
-struct PeakAvailableDiskSpace {
+struct PeakFreeSpace {
     since: Mono,
     now: u64,
     before: u64,
 }
 
-impl PeakAvailableDiskSpace {
+impl PeakFreeSpace {
     fn note(&mut self, bytes: u64, now: Mono) {
         if now.since(self.since) > FREED_WITHIN {
             (self.since, self.before, self.now) = (now, self.now, 0);
@@ -148,12 +148,12 @@ pub(crate) struct LogSpaceBudget {
 
 #[derive(Debug, Default)]
 pub(crate) struct DiskSpaceAllocator {
-    volume: PeakAvailableDiskSpace,
+    volume: PeakFreeSpace,
     /// The free bytes at the last measurement.
     pub(crate) free_bytes: u64,
     told_at: Option<Mono>,
-    division: Option<LogSpaceBudget>,
-    /// The total bytes of applied entries when `division` was computed.
+    log_budget: Option<LogSpaceBudget>,
+    /// The total bytes of applied entries when `log_budget` was computed.
     divided_at_bytes: u64,
     /// Since when the files of a disk engine, including deleted data that is not reclaimed yet,
     /// have been too large for the volume.
@@ -194,7 +194,7 @@ impl DiskSpaceAllocator {
     }
 
     pub(crate) fn log_bytes(&self) -> u64 {
-        self.division.map_or(u64::MAX, |division| division.log_bytes)
+        self.log_budget.map_or(u64::MAX, |log_budget| log_budget.log_bytes)
     }
 
     /// True when the state leaves too little disk space for the log, or for the snapshot that log
@@ -206,7 +206,7 @@ impl DiskSpaceAllocator {
     /// True when the state leaves too little disk space for the log, perhaps only because of
     /// deleted data that is not reclaimed yet.
     pub(crate) fn takes_too_much(&self) -> bool {
-        self.division.is_some_and(|division| division.is_short)
+        self.log_budget.is_some_and(|log_budget| log_budget.is_short)
     }
 
     /// True when so many bytes of entries were applied that the division of disk space between the
@@ -234,22 +234,22 @@ impl ReplicaContext {
     /// state's needs from the engine's statistics, the volume's size and the minimum log size.
     pub(crate) fn divide_volume(
         &mut self,
-        state: impl FnOnce(&EngineStats, u64, u64) -> StateDiskRequirements,
+        state: impl FnOnce(&EngineStats, u64, u64) -> StateDiskSpace,
     ) {
         // Update this shard's share of the volume now: the share grows with the shard's data, which
         // may double between two measurements of the volume.
-        if let Some(part) = self.memory_share.as_ref().and_then(ReplicaMemoryBudget::volume) {
+        if let Some(part) = self.memory_share.as_ref().and_then(MemoryBudget::volume) {
             self.disk_share.note(part, 0, self.now());
         }
         let (volume, now) = (self.disk_share.volume.bytes(), self.now());
         let stats = self.keyspace().engine().stats();
-        let division =
+        let log_budget =
             state(&stats, volume, SEGMENTS_MIN * self.log.borrow().least_bytes()).divide(volume);
         let share = &mut self.disk_share;
-        (share.division, share.divided_at_bytes) = (Some(division), self.machine.entry_bytes);
+        (share.log_budget, share.divided_at_bytes) = (Some(log_budget), self.machine.entry_bytes);
         share.spares_since = self.machine.background().and_then(|background| {
-            background.save_space(division.is_short);
-            division.is_short.then(|| share.spares_since.unwrap_or(now))
+            background.save_space(log_budget.is_short);
+            log_budget.is_short.then(|| share.spares_since.unwrap_or(now))
         });
         share.is_sparing = share.spares_since.is_some_and(|since| now.since(since) < SPARED_WITHIN);
         if share.is_short() && share.told_at.is_none_or(|at| now.since(at) > TOLD_EVERY) {
@@ -294,7 +294,7 @@ impl ReplicaContext {
     /// entries exceed the retention limits, because writes never wait for the archive.
     fn kept_for_archive(&self) -> Option<Index> {
         let after = self.disk_share.archived?.max(self.group()?.first().prev());
-        (self.can_keep(after) && !planted::is(Planted::LogCutBeforeArchive)).then_some(after)
+        (self.can_keep(after) && !planted::is(PlantedBug::LogCutBeforeArchive)).then_some(after)
     }
 
     /// Drops the entries up to `durable` that were kept for members or the archive and are no
@@ -367,8 +367,8 @@ mod tests {
 
     const MIB: u64 = 1 << 20;
 
-    fn of(data: u64) -> StateDiskRequirements {
-        StateDiskRequirements {
+    fn of(data: u64) -> StateDiskSpace {
+        StateDiskSpace {
             next: data,
             last: 0,
             then: data,
@@ -379,7 +379,7 @@ mod tests {
     #[test]
     fn a_volume_of_three_times_the_data_leaves_as_much_for_the_log() {
         let LogSpaceBudget { log_bytes, is_short } =
-            StateDiskRequirements { last: 300 * MIB, ..of(300 * MIB) }.divide(1000 * MIB);
+            StateDiskSpace { last: 300 * MIB, ..of(300 * MIB) }.divide(1000 * MIB);
         assert!(!is_short && log_bytes > 300 * MIB, "{log_bytes}");
     }
 

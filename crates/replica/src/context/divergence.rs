@@ -68,7 +68,7 @@ impl DivergenceVerdict {
 
 /// A member's reports about its state.
 #[derive(Debug, Default)]
-pub(crate) struct MemberDigestReports {
+pub(crate) struct DigestReports {
     pub(crate) at: Mono,
     /// The member's most recent state digests, each with its log index.
     pub(crate) digests: VecDeque<(Index, u64)>,
@@ -78,7 +78,7 @@ pub(crate) struct MemberDigestReports {
     pub(crate) content: Option<(Index, u64)>,
 }
 
-impl MemberDigestReports {
+impl DigestReports {
     /// Returns whether the member's state equals this node's, or `None` if that is unknown. `ours`
     /// is the index and content hash of this node's last scrub.
     pub(crate) fn verdict(&self, ours: Option<(Index, u64)>) -> Option<bool> {
@@ -92,7 +92,7 @@ impl MemberDigestReports {
 
 #[derive(Debug, Default)]
 pub(crate) struct DivergenceDetector {
-    pub(crate) told: BTreeMap<NodeId, MemberDigestReports>,
+    pub(crate) told: BTreeMap<NodeId, DigestReports>,
     /// When this node first found that another member's state differs from its own.
     pub(crate) since: Option<Mono>,
     /// True if at least as many voters differ from this node as agree with it. The node counts as

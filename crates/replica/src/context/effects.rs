@@ -34,7 +34,7 @@ pub enum NodeEffect {
     /// An applied entry or an installed snapshot has changed these keys.
     Changed(Box<KeyChanges>),
     /// FLUSHALL, FLUSHDB or SWAPDB was applied.
-    Flushed(Box<AppliedFlushOrSwap>),
+    Flushed(Box<AppliedFlush>),
     /// A script has published this Pub/Sub message, which the node must deliver.
     Publish(Message),
     /// Save this result of the divergence check, or delete the saved result if `None`.
@@ -56,7 +56,7 @@ pub struct AppliedEntry {
 
 /// Describes an applied FLUSHALL, FLUSHDB or SWAPDB.
 #[derive(Debug)]
-pub struct AppliedFlushOrSwap {
+pub struct AppliedFlush {
     /// The index of the log entry.
     pub index: Index,
     /// The operation that was applied.
@@ -73,7 +73,7 @@ pub struct KeyChanges {
     /// The key changes, in the order in which they happened.
     pub changes: Vec<Change>,
     /// Which session wrote which range of revisions, in ascending order. Lists only sessions that
-    /// have set an [author ID](crate::SharedSessionState::sign_writes), by that ID.
+    /// have set an [author ID](crate::SharedSession::sign_writes), by that ID.
     pub authors: Vec<(Range<u64>, u64)>,
 }
 
@@ -102,7 +102,7 @@ impl NodeEffectQueue {
     /// to `told_to` are replays after a restart, and are skipped unless a client of this node sent
     /// them.
     #[inline]
-    pub(crate) fn push_flushes(&mut self, flushes: Vec<AppliedFlushOrSwap>, told_to: Index) {
+    pub(crate) fn push_flushes(&mut self, flushes: Vec<AppliedFlush>, told_to: Index) {
         for flushed in flushes {
             if flushed.index > told_to || flushed.sender.is_some() {
                 self.push(NodeEffect::Flushed(Box::new(flushed)));

@@ -1,12 +1,12 @@
 //! Gives scripts access to the node's Pub/Sub subscribers, for PUBLISH and PUBSUB.
 
 use quorate_api::Reply;
-use quorate_api::channels::Inquiry;
+use quorate_api::channels::PubSubQuery;
 
 /// Executes a PUBSUB query. Before each piece of work, the query passes the estimated nanoseconds
 /// to its second argument, and aborts if that callback returns `None`.
 pub type PubSubQueryFn =
-    Box<dyn Fn(&Inquiry, &mut dyn FnMut(usize) -> Option<()>) -> Option<Reply> + Send>;
+    Box<dyn Fn(&PubSubQuery, &mut dyn FnMut(usize) -> Option<()>) -> Option<Reply> + Send>;
 
 /// The Pub/Sub subscriber counts of all members, as far as this node knows them.
 pub trait SubscriberCounts {

@@ -14,15 +14,15 @@ use quorate_api::Error;
 use quorate_api::error::cause::Cause;
 use quorate_api::shards::ShardId;
 use quorate_consensus::peers::{ClusterId, LinkKind};
-use quorate_consensus::planted::{self, Planted};
+use quorate_consensus::planted::{self, PlantedBug};
 use quorate_consensus::{
     Group, GroupId, GroupRole, Index, MembershipConfig, NodeId, SharedLog, Term,
 };
 use quorate_engine::Background;
 use quorate_env::{Env, Mono};
-use quorate_keyspace::{Counters, Keyspace, Spent};
+use quorate_keyspace::{Counters, Keyspace, WorkDone};
 
-use crate::context::availability::ServingReadinessState;
+use crate::context::availability::Availability;
 use crate::context::disk_share::DiskSpaceAllocator;
 use crate::context::effects::NodeEffectQueue;
 use crate::context::jobs::{ContextJob, JobRunner};
@@ -30,14 +30,13 @@ use crate::context::lanes::WorkerThreads;
 use crate::context::links::PeerLinks;
 use crate::context::listeners::SubscriberCounts;
 use crate::context::memory_share::{
-    KeyspaceUsage, NodeMemoryUsage, NodeUsageCounters, RedisOrVersionedKeyPresence,
-    ReplicaMemoryBudget, UsageAndLimit,
+    KeyspaceUsage, MemoryBudget, NodeMemoryUsage, NodeUsageCounters, StoredKeyKinds, UsageAndLimit,
 };
 use crate::context::observer::SimulationObserver;
 use crate::context::relay::Relay;
 use crate::context::service::outage::OutageClock;
 use crate::context::service::{Outage, ServiceState};
-use crate::context::session::{ReplyHandle, SharedSessionState};
+use crate::context::session::{ReplyHandle, SharedSession};
 use crate::context::settings::Settings;
 use crate::context::timestamp::TimestampClock;
 use crate::encoding::frames::Frame;
@@ -76,7 +75,7 @@ pub struct ReplicaContext {
     /// The keyspace counters at the moment when a split made this replica a member of the new
     /// shard. The parent shard's replica already reports these counts.
     pub(crate) counted_for_parent: Counters,
-    pub(crate) leavers: MemberRemovalProgress,
+    pub(crate) removal_progress: RemovalProgress,
     /// The smallest memory limit of all members; with shards, this replica's share of that limit.
     pub(crate) memory_limit: u64,
     /// The number of bytes by which the data may exceed the limit in [`UsageAndLimit`].
@@ -84,29 +83,29 @@ pub struct ReplicaContext {
     /// The maximum bytes of old values that the keyspace views of pipelined reads may pin.
     pub(crate) views_bytes_max: u64,
     /// This replica's share of the node's memory. Only set in a sharded cluster.
-    pub(crate) memory_share: Option<ReplicaMemoryBudget>,
-    pub(crate) key_kinds: RedisOrVersionedKeyPresence,
+    pub(crate) memory_share: Option<MemoryBudget>,
+    pub(crate) key_kinds: StoredKeyKinds,
     pub(crate) disk_share: DiskSpaceAllocator,
     pub(crate) log: SharedLog,
     /// `None` while the node waits to be added to a cluster.
     pub(crate) group: Option<Group>,
     pub(crate) machine: StateMachine,
     /// The work that this event loop iteration did on state machines that have since been replaced.
-    pub(crate) spent_before_swap: Spent,
+    pub(crate) spent_before_swap: WorkDone,
     pub(crate) timestamp: TimestampClock,
     /// The highest entry timestamp that a waiting read needs to be committed before it can report a
     /// key as expired, or 0 if no read needs one.
     pub(crate) timestamp_wanted_ms: u64,
-    pub(crate) availability: ServingReadinessState,
+    pub(crate) availability: Availability,
     pub(crate) service: ServiceState,
     pub(crate) outage: OutageClock,
     pub(crate) links: PeerLinks,
     pub(crate) relay: Relay,
     /// The sessions whose commands wait for another service state.
-    pub(crate) waiting: Vec<SharedSessionState>,
+    pub(crate) waiting: Vec<SharedSession>,
     /// The sessions with a command that waited for the session's earlier commands and may now
     /// start.
-    pub(crate) released: Vec<SharedSessionState>,
+    pub(crate) released: Vec<SharedSession>,
     pub(crate) listeners: Rc<dyn SubscriberCounts>,
     pub(crate) jobs: JobRunner,
     pub(crate) lanes: Rc<WorkerThreads>,
@@ -117,7 +116,7 @@ pub struct ReplicaContext {
 
 /// Bookkeeping for the removal of members.
 #[derive(Debug, Default)]
-pub(crate) struct MemberRemovalProgress {
+pub(crate) struct RemovalProgress {
     /// The commit index when the last membership change was applied. Removed members may know that
     /// entries up to this index are committed.
     pub(crate) others_know: Index,
@@ -192,7 +191,7 @@ impl ReplicaContext {
 
     /// True if the leader must propose another empty entry to confirm the removal of members.
     pub fn wants_confirmation(&self) -> bool {
-        self.leavers.asked_again
+        self.removal_progress.asked_again
     }
 
     /// False until this node has applied all entries that were committed before it started or
@@ -373,9 +372,9 @@ impl ReplicaContext {
     /// exits when the root group removes it, which would stall a shard with two voters permanently.
     pub fn is_needed_by_shards(&self, node: NodeId) -> bool {
         self.layout().is_some()
-            && !planted::is(Planted::RemovalIgnoresShards)
+            && !planted::is(PlantedBug::RemovalIgnoresShards)
             && self.members().get(node).is_some()
-            && !self.leavers.released.contains(&node)
+            && !self.removal_progress.released.contains(&node)
     }
 
     /// The shard layout, if this is the root group of a sharded cluster.
@@ -384,7 +383,7 @@ impl ReplicaContext {
     }
 
     /// The group's replicated metadata: its members, cluster format and shard record.
-    pub fn catalog(&self) -> &crate::state::catalog::ReplicatedGroupMetadata {
+    pub fn catalog(&self) -> &crate::state::catalog::Catalog {
         self.machine.catalog()
     }
 
@@ -436,16 +435,16 @@ impl ReplicaContext {
         }
     }
 
-    /// Delivers `answer` to `waiter`. If later commands of the session were waiting for this
+    /// Delivers `answer` to `reply_handle`. If later commands of the session were waiting for this
     /// command, adds the session to `released` so that they can start.
-    pub(crate) fn answer(&mut self, waiter: ReplyHandle, answer: quorate_api::Answer) {
+    pub(crate) fn answer(&mut self, reply_handle: ReplyHandle, answer: quorate_api::Answer) {
         let index = self.machine.applied().0;
-        self.released.extend(waiter.answer(answer, index));
+        self.released.extend(reply_handle.answer(answer, index));
     }
 
-    pub(crate) fn answer_all(&mut self, waiters: Vec<ReplyHandle>, error: &Error) {
-        for waiter in waiters {
-            self.answer(waiter, Err(error.clone()));
+    pub(crate) fn answer_all(&mut self, reply_handles: Vec<ReplyHandle>, error: &Error) {
+        for reply_handle in reply_handles {
+            self.answer(reply_handle, Err(error.clone()));
         }
     }
 
@@ -521,7 +520,7 @@ impl ReplicaContext {
     /// Makes the leader propose another empty entry that confirms member removals, if any member
     /// has left.
     pub(crate) fn dispel_doubts(&mut self) {
-        self.leavers.asked_again |= self.members().has_leavers();
+        self.removal_progress.asked_again |= self.members().has_leavers();
     }
 }
 
@@ -591,7 +590,7 @@ impl ReplicaContext {
     /// With shards: this node's memory usage, to report to the leader. `None` while the replica has
     /// no data yet, because a shard must not reject writes for a node on which it may never fit.
     pub fn machine_load(&self) -> Option<NodeMemoryUsage> {
-        self.memory_share.as_ref().filter(|_| !self.is_empty()).map(ReplicaMemoryBudget::load)
+        self.memory_share.as_ref().filter(|_| !self.is_empty()).map(MemoryBudget::load)
     }
 
     /// True if this node's memory usage differs so much from its last report, `told`, that the

@@ -21,17 +21,17 @@ mod versioned;
 
 use std::time::Duration;
 
-use quorate_consensus::ReplicaResourceShare;
+use quorate_consensus::ResourceShare;
 use quorate_env::Mono;
 
 use self::parts::{MemoryRequestHandle, MemoryRequestTable, ReplicaUsage};
-pub(crate) use self::profile::EvictableBytesHistogram;
-use self::sampling::EvictionSamplingState;
-pub(crate) use self::versioned::RedisOrVersionedKeyPresence;
+pub(crate) use self::profile::ColdnessHistogram;
+use self::sampling::SamplingState;
+pub(crate) use self::versioned::StoredKeyKinds;
 use crate::context::disk_share::DiskUsage;
 use crate::context::local::reserve;
 use crate::context::memory_share::line::ExclusiveWorkQueue;
-use crate::context::memory_share::scale::{ByteTotalContribution, SharedByteTotal};
+use crate::context::memory_share::scale::{ByteShare, SharedByteTotal};
 
 /// The disk space for two snapshots and a minimal log is twice the data size, plus the data size
 /// divided by this.
@@ -85,13 +85,13 @@ pub struct NodeUsageCounters {
 
 impl NodeUsageCounters {
     /// Counts one shard replica until the returned value is dropped.
-    pub fn count_member(&self) -> ByteTotalContribution {
+    pub fn count_member(&self) -> ByteShare {
         self.shards.put(1)
     }
 
     /// Each replica's share of the limits that are divided equally.
-    pub fn share(&self) -> ReplicaResourceShare {
-        ReplicaResourceShare::with_shards(u16::try_from(self.shards.bytes()).unwrap_or(u16::MAX))
+    pub fn share(&self) -> ResourceShare {
+        ResourceShare::with_shards(u16::try_from(self.shards.bytes()).unwrap_or(u16::MAX))
     }
 }
 
@@ -175,11 +175,11 @@ impl UsageAndLimit {
 
 /// One replica's share of its node's memory and disk space.
 #[derive(Debug)]
-pub(crate) struct ReplicaMemoryBudget {
+pub(crate) struct MemoryBudget {
     pub(crate) neighbours: NodeUsageCounters,
-    data: ByteTotalContribution,
+    data: ByteShare,
     part: MemoryRequestHandle,
-    sampling: EvictionSamplingState,
+    sampling: SamplingState,
     /// The data size above which this replica evicts keys. Its limit for writes can be lower, until
     /// the node's other replicas have evicted enough.
     pub(crate) eviction_bytes: u64,
@@ -195,8 +195,8 @@ pub(crate) struct ReplicaMemoryBudget {
     /// reported. Shares are measured in memory bytes, from which the file size can differ widely.
     pub(crate) told_bytes: Option<u64>,
     is_root: bool,
-    memory: ByteTotalContribution,
-    files: ByteTotalContribution,
+    memory: ByteShare,
+    files: ByteShare,
     /// The size of all replicas' files plus the free disk space, at the last measurement.
     volume_bytes: Option<u64>,
     /// The bytes of this replica's first snapshot that have arrived.
@@ -205,7 +205,7 @@ pub(crate) struct ReplicaMemoryBudget {
     /// fit in memory, the leader sends it again, and the node's other replicas must keep evicting
     /// meanwhile.
     fetched_bytes: u64,
-    standing: ReplicaFreshness,
+    freshness: ReplicaFreshness,
     /// When the replica first became up to date after startup, or after a period without a leader.
     returned_at: Option<Mono>,
     /// False if the replica has no evictable key.
@@ -224,12 +224,12 @@ pub(crate) struct ReplicaMemoryBudget {
     equal_part_bytes: u64,
 }
 
-impl ReplicaMemoryBudget {
+impl MemoryBudget {
     pub(crate) fn new(neighbours: NodeUsageCounters, is_root: bool, limit_bytes: u64) -> Self {
         Self {
             data: neighbours.data.put(0),
             part: neighbours.claims.join(),
-            sampling: EvictionSamplingState::NotStarted,
+            sampling: SamplingState::NotStarted,
             eviction_bytes: limit_bytes,
             relies_on_neighbours: false,
             quota_bytes: None,
@@ -242,7 +242,7 @@ impl ReplicaMemoryBudget {
             volume_bytes: None,
             arriving_bytes: 0,
             fetched_bytes: 0,
-            standing: ReplicaFreshness::Behind,
+            freshness: ReplicaFreshness::Behind,
             returned_at: None,
             can_evict: false,
             kept_bytes: 0,
@@ -255,10 +255,10 @@ impl ReplicaMemoryBudget {
     }
 
     /// Updates the replica's freshness and timers. Call on each tick, before
-    /// [`ReplicaMemoryBudget::tell`].
-    pub(crate) fn on_tick(&mut self, now: Mono, standing: ReplicaFreshness) {
-        self.standing = standing;
-        self.returned_at = match standing {
+    /// [`MemoryBudget::tell`].
+    pub(crate) fn on_tick(&mut self, now: Mono, freshness: ReplicaFreshness) {
+        self.freshness = freshness;
+        self.returned_at = match freshness {
             ReplicaFreshness::Recent => self.returned_at.or(Some(now)),
             ReplicaFreshness::Behind => self.returned_at,
             ReplicaFreshness::CutOff => None,
@@ -276,7 +276,7 @@ impl ReplicaMemoryBudget {
         let used_bytes = data.used_bytes.max(self.arriving_bytes);
         self.data.set(used_bytes);
         self.memory.set(memory_bytes);
-        let is_behind = self.standing != ReplicaFreshness::Recent;
+        let is_behind = self.freshness != ReplicaFreshness::Recent;
         self.fetched_bytes =
             if is_behind { self.fetched_bytes.max(self.arriving_bytes) } else { 0 };
         self.can_evict = data.can_evict;
@@ -288,7 +288,7 @@ impl ReplicaMemoryBudget {
             KeyspaceUsage { can_evict: false, .. } => data.own_bytes,
             _ => data.own_bytes.min(self.kept_bytes),
         };
-        let is_cut_off = self.standing == ReplicaFreshness::CutOff && self.fetched_bytes == 0;
+        let is_cut_off = self.freshness == ReplicaFreshness::CutOff && self.fetched_bytes == 0;
         let evicts = data.can_evict || !self.is_root;
         let kept_bytes = if evicts && !is_cut_off { self.kept_bytes } else { data.own_bytes };
         let used_bytes = used_bytes.max(self.fetched_bytes);
@@ -298,7 +298,7 @@ impl ReplicaMemoryBudget {
     }
 
     fn is_recent(&self) -> bool {
-        self.standing == ReplicaFreshness::Recent || self.fetched_bytes > 0
+        self.freshness == ReplicaFreshness::Recent || self.fetched_bytes > 0
     }
 
     /// Records the memory usage that the group's other nodes have reported.

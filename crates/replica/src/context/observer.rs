@@ -4,10 +4,10 @@
 use quorate_api::shards::ShardId;
 use quorate_consensus::observer::GroupObserver;
 use quorate_consensus::{Index, MembershipConfig, NodeId, Term};
-use quorate_keyspace::{Keyspace, Spent};
+use quorate_keyspace::{Keyspace, WorkDone};
 
 pub use crate::context::turn::TURN_MAX;
-pub use crate::state::catalog::ReplicatedGroupMetadata;
+pub use crate::state::catalog::Catalog;
 
 /// Identifies an applied log entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -44,7 +44,7 @@ pub enum Activity {
 pub trait SimulationObserver: GroupObserver {
     /// Reports the replicated metadata and the membership that belong to the state which the node
     /// reports next. Both may be unchanged.
-    fn has_catalog(&self, _: NodeId, _: &ReplicatedGroupMetadata, _: &MembershipConfig) {}
+    fn has_catalog(&self, _: NodeId, _: &Catalog, _: &MembershipConfig) {}
     /// `node` starts from this state, or has switched to it by installing a snapshot.
     fn stood(&self, node: NodeId, state: &Keyspace);
     /// `node` serves reads on its leader lease, without asking a quorum.
@@ -56,5 +56,5 @@ pub trait SimulationObserver: GroupObserver {
     /// Reports what `node` is doing at the end of an event loop iteration.
     fn is_doing(&self, _: NodeId, _: Activity) {}
     /// `node` has finished an event loop iteration, in which it did the work `spent`.
-    fn turned(&self, node: NodeId, spent: Spent);
+    fn turned(&self, node: NodeId, spent: WorkDone);
 }

@@ -19,7 +19,7 @@ use quorate_keyspace::reply_codec;
 
 use crate::context::local::ReplicaContext;
 use crate::context::service::timeouts::Progress;
-use crate::context::session::{ReplyHandle, SharedSessionState};
+use crate::context::session::{ReplyHandle, SharedSession};
 use crate::encoding::failure;
 use crate::encoding::frames::Frame;
 
@@ -35,8 +35,8 @@ pub(crate) enum Kind {
 }
 
 impl Kind {
-    fn of(waiter: &ReplyHandle) -> Self {
-        if waiter.kind().is_write() { Self::Renewal } else { Self::Read }
+    fn of(reply_handle: &ReplyHandle) -> Self {
+        if reply_handle.kind().is_write() { Self::Renewal } else { Self::Read }
     }
 
     /// The most commands of this kind that a follower has in flight. A read's reply may be large.
@@ -51,7 +51,7 @@ impl Kind {
 /// A command of a local client that waits for the leader's reply.
 #[derive(Debug)]
 struct Command {
-    waiter: ReplyHandle,
+    reply_handle: ReplyHandle,
     part: Bytes,
     since: Mono,
     /// To which leader and when the command was last sent.
@@ -79,7 +79,7 @@ pub(crate) struct Relay {
 
 /// The commands that followers have relayed to this leader, each in an internal session.
 #[derive(Debug, Default)]
-pub(crate) struct Relayed(BTreeMap<(NodeId, Kind, u64), SharedSessionState>);
+pub(crate) struct RelayedCommands(BTreeMap<(NodeId, Kind, u64), SharedSession>);
 
 impl Queue {
     fn is_empty(&self) -> bool {
@@ -98,7 +98,7 @@ impl Queue {
     fn first_ready(&self, mut session: u64) -> Option<(u64, u64)> {
         loop {
             let (place, first) = self.waiting.range((session, 0)..).next()?;
-            if first.waiter.is_next() {
+            if first.reply_handle.is_next() {
                 return Some(*place);
             }
             session = place.0 + 1;
@@ -128,24 +128,24 @@ impl Relay {
         }
     }
 
-    fn push(&mut self, waiter: ReplyHandle, part: Vec<u8>, since: Mono) {
-        let kind = Kind::of(&waiter);
+    fn push(&mut self, reply_handle: ReplyHandle, part: Vec<u8>, since: Mono) {
+        let kind = Kind::of(&reply_handle);
         match kind {
-            Kind::Read => waiter.pass_on(),
-            Kind::Renewal => waiter.run_alone(),
+            Kind::Read => reply_handle.pass_on(),
+            Kind::Renewal => reply_handle.run_alone(),
         }
-        let place = waiter.place_in_queue(self.last_session + 1);
+        let place = reply_handle.place_in_queue(self.last_session + 1);
         self.last_session = self.last_session.max(place.0);
-        let command = Command { waiter, part: part.into(), since, sent: None };
+        let command = Command { reply_handle, part: part.into(), since, sent: None };
         self.queue(kind).waiting.insert(place, command);
     }
 }
 
 impl ReplicaContext {
     /// Queues a read or a lease renewal for the leader.
-    pub(crate) fn relay(&mut self, waiter: ReplyHandle, part: Vec<u8>, since: Mono) {
+    pub(crate) fn relay(&mut self, reply_handle: ReplyHandle, part: Vec<u8>, since: Mono) {
         tracing::debug!(node = self.name, "a command is relayed to the leader");
-        self.relay.push(waiter, part, since);
+        self.relay.push(reply_handle, part, since);
     }
 
     /// Sends the commands that are new, or whose reply is late.
@@ -180,18 +180,19 @@ impl ReplicaContext {
 
     /// Delivers the leader's reply to the relayed command `number`, which reflects `index`.
     pub(crate) fn relay_answered(&mut self, kind: Kind, number: u64, index: Index, answer: Bytes) {
-        let Some(Command { waiter, .. }) = self.relay.queue(kind).numbered.remove(&number) else {
+        let Some(Command { reply_handle, .. }) = self.relay.queue(kind).numbered.remove(&number)
+        else {
             return;
         };
         let mut answer = decode_answer(answer).unwrap_or_else(|_| {
             Err(Error::not_applied("this node can't decode the leader's reply"))
         });
         match kind {
-            Kind::Read => waiter.passed_at(index.0),
+            Kind::Read => reply_handle.passed_at(index.0),
             Kind::Renewal => answer = answer.map_err(|error| unconfirmed(error.reason())),
         }
         // The index keeps the session's later reads from seeing an older state than this reply.
-        self.released.extend(waiter.answer(answer, index.0));
+        self.released.extend(reply_handle.answer(answer, index.0));
     }
 
     /// On each tick: fails the relayed commands that are overdue.
@@ -201,40 +202,35 @@ impl ReplicaContext {
         let reads = relay.reads.take(|it| is_overdue(it, Progress::Waiting));
         let renewals = relay.renewals.take(|it| is_overdue(it, Progress::InFlight));
         self.relay = relay;
-        for Command { waiter, part, since, .. } in reads {
+        for Command { reply_handle, part, since, .. } in reads {
             let error = self.no_space(
                 "the node has fallen behind and must forward reads to the leader, which did not \
                  respond in time",
             );
-            self.expire_read(waiter, &part, since, &error);
+            self.expire_read(reply_handle, &part, since, &error);
         }
-        for Command { waiter, .. } in renewals {
-            self.answer(waiter, Err(unconfirmed("no leader responded in time")));
+        for Command { reply_handle, .. } in renewals {
+            self.answer(reply_handle, Err(unconfirmed("no leader responded in time")));
         }
     }
 
     /// Fails the relayed renewals, whose outcome is unknown.
     pub(crate) fn abandon_renewals(&mut self, reason: &str) {
-        for Command { waiter, .. } in self.relay.renewals.take(|_| true) {
-            self.answer(waiter, Err(unconfirmed(reason)));
+        for Command { reply_handle, .. } in self.relay.renewals.take(|_| true) {
+            self.answer(reply_handle, Err(unconfirmed(reason)));
         }
     }
 
     /// Removes all relayed reads, so that this node can execute or fail them itself.
     pub(crate) fn recall_reads(&mut self) -> impl Iterator<Item = (ReplyHandle, Bytes, Mono)> {
-        self.relay.reads.take(|_| true).into_iter().map(|it| (it.waiter, it.part, it.since))
+        self.relay.reads.take(|_| true).into_iter().map(|it| (it.reply_handle, it.part, it.since))
     }
 }
 
-impl Relayed {
+impl RelayedCommands {
     /// Opens the session for a relayed command, unless the command is already executing or its
     /// follower has too many commands here.
-    pub(crate) fn open(
-        &mut self,
-        from: NodeId,
-        kind: Kind,
-        number: u64,
-    ) -> Option<&SharedSessionState> {
+    pub(crate) fn open(&mut self, from: NodeId, kind: Kind, number: u64) -> Option<&SharedSession> {
         // Allow for commands that the follower has given up, but that are still executing.
         let count = self.0.range((from, kind, 0)..=(from, kind, u64::MAX)).count();
         if count >= 2 * kind.sent_max() || self.0.contains_key(&(from, kind, number)) {
@@ -264,9 +260,9 @@ impl Relayed {
     }
 }
 
-impl Drop for Relayed {
+impl Drop for RelayedCommands {
     fn drop(&mut self) {
-        self.0.values().for_each(SharedSessionState::abandon);
+        self.0.values().for_each(SharedSession::abandon);
     }
 }
 

@@ -54,7 +54,7 @@ pub(crate) enum Outage {
 
 /// The kinds of commands that the service states treat differently.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Class {
+pub(crate) enum CommandClass {
     StaleRead,
     Read,
     /// A lease renewal that is not pipelined with other commands.
@@ -90,7 +90,7 @@ pub(crate) enum Timeout {
 impl ServiceState {
     /// Decides what happens to a command of `class` that has not been proposed or forwarded.
     #[inline]
-    pub(crate) fn action(self, class: Class) -> Action {
+    pub(crate) fn action(self, class: CommandClass) -> Action {
         use Action::{Execute, Reject, Relay, Wait};
         let [read, renewal, freeing, growing] = match self {
             Self::Serving => [Execute, Execute, Execute, Execute],
@@ -106,11 +106,11 @@ impl ServiceState {
             ) => [Wait, Wait, Wait, Wait],
         };
         match class {
-            Class::StaleRead => Execute,
-            Class::Read => read,
-            Class::Renewal => renewal,
-            Class::FreeingWrite => freeing,
-            Class::GrowingWrite => growing,
+            CommandClass::StaleRead => Execute,
+            CommandClass::Read => read,
+            CommandClass::Renewal => renewal,
+            CommandClass::FreeingWrite => freeing,
+            CommandClass::GrowingWrite => growing,
         }
     }
 

@@ -28,7 +28,7 @@ use quorate_api::audit::Sender;
 use quorate_api::buffers::{Account, Charge, Pool};
 use quorate_api::scope::FullScope;
 use quorate_api::{Answer, Consistency, Error, Reply};
-use quorate_consensus::planted::{self, Planted};
+use quorate_consensus::planted::{self, PlantedBug};
 pub(crate) use quorate_keyspace::reply_size::bytes_of;
 
 use self::executed::SlowCommandTimes;
@@ -38,21 +38,21 @@ use self::pops::BlockingPopState;
 use self::read_order::ReadOrderTracker;
 pub(crate) use self::read_order::ReadToReexecute;
 use self::resubmission::ResubmitBuffer;
-use self::senders::ClientIdentityByCommand;
+use self::senders::CommandSenders;
 use self::waiting::Wait;
 pub(crate) use self::workers::JobCounts;
 use self::workers::Worker;
-use crate::context::admission::demand::WriteCostAndPriority;
+use crate::context::admission::demand::WriteDemand;
 use crate::context::admission::window::WritePermit;
 use crate::encoding::entry::AclPreconditions;
 
 /// An encoded command that waits for earlier commands of its session.
 #[derive(Debug)]
-pub(crate) struct CommandAwaitingPredecessors {
+pub(crate) struct QueuedCommand {
     pub(crate) number: u64,
     pub(crate) kind: CommandKind,
     pub(crate) part: Vec<u8>,
-    pub(crate) demand: WriteCostAndPriority,
+    pub(crate) demand: WriteDemand,
 }
 
 /// A command that waited for earlier commands and may now start: its reply handle and its encoding.
@@ -70,9 +70,9 @@ const VIEWS_MAX: usize = 256;
 /// Counts the unfinished wide reads (such as SCAN) that run between pipelined writes. Each such
 /// read holds one reference.
 #[derive(Debug, Default)]
-pub(crate) struct PipelinedWideReadCounter(Rc<()>);
+pub(crate) struct WideReadCounter(Rc<()>);
 
-impl PipelinedWideReadCounter {
+impl WideReadCounter {
     fn count(&self) -> usize {
         Rc::strong_count(&self.0) - 1
     }
@@ -120,7 +120,7 @@ impl CommandKind {
 }
 
 /// A reply, and the memory that the buffer pool is charged for it.
-pub(crate) type ReplyWithMemoryCharge = (Answer, Option<Box<Charge>>);
+pub(crate) type ChargedReply = (Answer, Option<Box<Charge>>);
 
 /// Replies below this size are not charged to the buffer pool.
 pub(crate) const WEIGHED_BYTES_MIN: usize = 4 * 1024;
@@ -129,7 +129,7 @@ pub(crate) const WEIGHED_BYTES_MIN: usize = 4 * 1024;
 /// takes them. Lists, copies and the replies to writes always do. All other replies share their
 /// memory with the engine.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) enum ReplyMemoryOwnership {
+pub(crate) enum ReplyOwnership {
     /// All large replies own their memory, because the engine reads values from disk.
     #[default]
     All,
@@ -141,13 +141,13 @@ pub(crate) enum ReplyMemoryOwnership {
 #[derive(Debug, Default)]
 struct SessionState {
     /// The replies to the commands from number `base` on. `None` marks an unfinished command.
-    answers: VecDeque<Option<ReplyWithMemoryCharge>>,
+    answers: VecDeque<Option<ChargedReply>>,
     /// The buffer pool, if any, that is charged for replies until the connection takes them.
     pool: Option<Pool>,
     /// The session's account in `pool`, opened for the first large reply.
     account: OnceCell<Account>,
     permits: SessionAdmission,
-    owned: ReplyMemoryOwnership,
+    owned: ReplyOwnership,
     /// True while an unfinished write may rebuild or copy a large value.
     remakes: bool,
     base: u64,
@@ -159,7 +159,7 @@ struct SessionState {
     /// The number of unfinished reads that have joined a batch of pipelined writes, and execute
     /// between those writes when their log entry is applied.
     placed: usize,
-    /// One reference to the [`PipelinedWideReadCounter`] for each of the session's wide reads (such
+    /// One reference to the [`WideReadCounter`] for each of the session's wide reads (such
     /// as SCAN) that has joined a batch of writes.
     views: Vec<Rc<()>>,
     /// The number of started, unfinished reads that execute on their own, outside a write batch.
@@ -171,7 +171,7 @@ struct SessionState {
     /// One more than the number of the last command that has a result, or may have taken effect.
     last_result: u64,
     wait: Wait,
-    held: VecDeque<CommandAwaitingPredecessors>,
+    held: VecDeque<QueuedCommand>,
     waker: Option<Waker>,
     /// True once the session has ended, so no client will read its replies.
     is_abandoned: bool,
@@ -185,18 +185,18 @@ struct SessionState {
     acl_version: Option<AclVersion>,
     scope: Option<FullScope>,
     signature: Option<u64>,
-    senders: ClientIdentityByCommand,
+    senders: CommandSenders,
     executed: SlowCommandTimes,
     kept: ResubmitBuffer,
 }
 
 /// A session's state, shared by its connection and the reply handles of its commands.
 #[derive(Clone, Debug, Default)]
-pub struct SharedSessionState(Rc<RefCell<SessionState>>);
+pub struct SharedSession(Rc<RefCell<SessionState>>);
 
 /// Whether a newly submitted command may start.
 #[derive(Debug)]
-pub(crate) enum CommandStartDecision {
+pub(crate) enum StartDecision {
     /// Execute the command now.
     Go(ReplyHandle),
     /// Queue the command under this command number until the session's earlier commands finish and
@@ -204,10 +204,10 @@ pub(crate) enum CommandStartDecision {
     Hold(u64),
 }
 
-impl SharedSessionState {
+impl SharedSession {
     /// Creates a session state that charges large replies to `pool`, so that a client which reads
     /// slowly can't fill the memory. `owned` selects the replies to charge.
-    pub(crate) fn weighing(pool: Pool, owned: ReplyMemoryOwnership) -> Self {
+    pub(crate) fn weighing(pool: Pool, owned: ReplyOwnership) -> Self {
         Self(Rc::new(RefCell::new(SessionState {
             pool: Some(pool),
             owned,
@@ -233,26 +233,20 @@ impl SharedSessionState {
     }
 
     /// Registers a new command that is exempt from admission control.
-    pub(crate) fn enter(&self, kind: CommandKind) -> CommandStartDecision {
-        self.enter_with(kind, WriteCostAndPriority::default())
+    pub(crate) fn enter(&self, kind: CommandKind) -> StartDecision {
+        self.enter_with(kind, WriteDemand::default())
     }
 
     /// Assigns the next number to a new command, and decides whether the command may start.
     #[inline]
-    pub(crate) fn enter_with(
-        &self,
-        kind: CommandKind,
-        demand: WriteCostAndPriority,
-    ) -> CommandStartDecision {
+    pub(crate) fn enter_with(&self, kind: CommandKind, demand: WriteDemand) -> StartDecision {
         let mut state = self.0.borrow_mut();
         let number = state.next_number();
         state.answers.push_back(None);
         state.worker.note_command(number);
         match state.held.is_empty().then(|| state.begin(kind, demand)).flatten() {
-            Some(permit) => {
-                CommandStartDecision::Go(ReplyHandle::new(self, number, kind, Some(permit)))
-            }
-            None => CommandStartDecision::Hold(number),
+            Some(permit) => StartDecision::Go(ReplyHandle::new(self, number, kind, Some(permit))),
+            None => StartDecision::Hold(number),
         }
     }
 
@@ -267,9 +261,10 @@ impl SharedSessionState {
         }
     }
 
-    pub(crate) fn hold(&self, held: CommandAwaitingPredecessors) {
+    pub(crate) fn hold(&self, held: QueuedCommand) {
         let state = &mut *self.0.borrow_mut();
-        let may_overtake = planted::is(Planted::ReadOvertakesWaitingWrite) && !held.kind.is_write();
+        let may_overtake =
+            planted::is(PlantedBug::ReadOvertakesWaitingWrite) && !held.kind.is_write();
         if may_overtake && state.permits.queued_in.is_some() {
             return state.held.push_front(held);
         }
@@ -281,14 +276,14 @@ impl SharedSessionState {
     pub(crate) fn release(
         &self,
         takes_reads: bool,
-        views: &PipelinedWideReadCounter,
+        views: &WideReadCounter,
     ) -> Option<ReadyCommand> {
         let mut state = self.0.borrow_mut();
         let next = state.held.front()?;
         if state.wait.is_suspended {
             return None;
         }
-        let CommandAwaitingPredecessors { kind, number, demand, .. } = *next;
+        let QueuedCommand { kind, number, demand, .. } = *next;
         let fits = kind.is_placeable() && views.has_space_for(kind.is_wide().into());
         let permit = if fits && takes_reads && state.writes > 0 && !state.is_writing_alone {
             state.place(kind, views);
@@ -296,7 +291,7 @@ impl SharedSessionState {
         } else {
             Some(state.begin(kind, demand)?)
         };
-        let CommandAwaitingPredecessors { part, .. } = state.held.pop_front()?;
+        let QueuedCommand { part, .. } = state.held.pop_front()?;
         Some((ReplyHandle::new(self, number, kind, permit), part))
     }
 
@@ -304,11 +299,11 @@ impl SharedSessionState {
     /// reads join the write's batch, in front of the write.
     pub(crate) fn release_with_reads(
         &self,
-        views: &PipelinedWideReadCounter,
+        views: &WideReadCounter,
     ) -> Option<(Vec<ReadyCommand>, ReadyCommand)> {
         let mut state = self.0.borrow_mut();
         let count = state.next_write(views)?;
-        let CommandAwaitingPredecessors { kind, number, demand, .. } = *state.held.get(count)?;
+        let QueuedCommand { kind, number, demand, .. } = *state.held.get(count)?;
         let permit = state.begin(kind, demand)?;
         let mut reads = Vec::with_capacity(count);
         for _ in 0..count {
@@ -316,7 +311,7 @@ impl SharedSessionState {
             state.place(read.kind, views);
             reads.push((ReplyHandle::new(self, read.number, read.kind, None), read.part));
         }
-        let CommandAwaitingPredecessors { part, .. } = state.held.pop_front()?;
+        let QueuedCommand { part, .. } = state.held.pop_front()?;
         Some((reads, (ReplyHandle::new(self, number, kind, Some(permit)), part)))
     }
 
@@ -413,7 +408,7 @@ impl SharedSessionState {
     }
 
     /// Polls for the next reply, together with its charge to the buffer pool.
-    pub fn poll_weighed(&self, cx: &mut Context<'_>) -> Poll<ReplyWithMemoryCharge> {
+    pub fn poll_weighed(&self, cx: &mut Context<'_>) -> Poll<ChargedReply> {
         let mut state = self.0.borrow_mut();
         if let Some(Some(_)) = state.answers.front() {
             state.base += 1;
@@ -436,13 +431,13 @@ impl SharedSessionState {
         }
     }
 
-    /// Stores the reply to the command of `waiter`. Returns true if the session's queued commands
-    /// may now start.
-    fn answer(&self, waiter: &ReplyHandle, answer: Answer, index: u64) -> bool {
-        let (number, kind) = (waiter.number, waiter.kind);
+    /// Stores the reply to the command of `reply_handle`. Returns true if the session's queued
+    /// commands may now start.
+    fn answer(&self, reply_handle: &ReplyHandle, answer: Answer, index: u64) -> bool {
+        let (number, kind) = (reply_handle.number, reply_handle.kind);
         let mut state = self.0.borrow_mut();
         state.seen = state.seen.max(index);
-        state.finish(waiter, answer.as_ref().ok());
+        state.finish(reply_handle, answer.as_ref().ok());
         match &answer {
             Ok(_) | Err(Error::Unknown { .. }) => {
                 state.last_result = state.last_result.max(number + 1);
@@ -453,7 +448,7 @@ impl SharedSessionState {
             state.pop_answered(&answer);
         }
         let at = usize::try_from(number - state.base).unwrap_or(usize::MAX);
-        let weighed = state.weigh(waiter, answer);
+        let weighed = state.weigh(reply_handle, answer);
         if let Some(slot) = state.answers.get_mut(at) {
             *slot = Some(weighed);
         }
@@ -470,26 +465,26 @@ impl SharedSessionState {
 }
 
 impl SessionState {
-    /// Records that the command of `waiter` is no longer in progress. `reply` is `None` if the
-    /// command has failed or returns to the session's queue.
+    /// Records that the command of `reply_handle` is no longer in progress. `reply` is `None` if
+    /// the command has failed or returns to the session's queue.
     #[inline]
-    fn finish(&mut self, waiter: &ReplyHandle, reply: Option<&Reply>) {
-        if waiter.kind.is_write() {
+    fn finish(&mut self, reply_handle: &ReplyHandle, reply: Option<&Reply>) {
+        if reply_handle.kind.is_write() {
             self.writes -= 1;
-            self.release_permit(waiter, reply);
+            self.release_permit(reply_handle, reply);
             self.is_writing_alone = false;
-        } else if waiter.is_placed() {
+        } else if reply_handle.is_placed() {
             self.placed -= 1;
-            self.views.truncate(self.views.len() - usize::from(waiter.kind.is_wide()));
+            self.views.truncate(self.views.len() - usize::from(reply_handle.kind.is_wide()));
         } else {
             self.reads -= 1;
-            self.held_back -= usize::from(waiter.is_held_back);
-            self.read_order.forget(waiter.number);
+            self.held_back -= usize::from(reply_handle.is_held_back);
+            self.read_order.forget(reply_handle.number);
         }
     }
 
     /// Stores `error` as the answer to a command that the caller has removed from `self.held`.
-    fn fail_held(&mut self, held: &CommandAwaitingPredecessors, error: Error) {
+    fn fail_held(&mut self, held: &QueuedCommand, error: Error) {
         let at = usize::try_from(held.number - self.base).unwrap_or(usize::MAX);
         let slot = self.answers.get_mut(at).expect("a held command awaits its answer");
         *slot = Some((Err(error), None));
@@ -505,15 +500,15 @@ impl SessionState {
 
     /// Charges a large reply to the buffer pool, or replaces it with an error if the pool is full.
     /// The reply to a write is never replaced, because the write has taken effect.
-    fn weigh(&self, waiter: &ReplyHandle, answer: Answer) -> ReplyWithMemoryCharge {
+    fn weigh(&self, reply_handle: &ReplyHandle, answer: Answer) -> ChargedReply {
         let Ok(reply) = &answer else { return (answer, None) };
-        let Some(pool) = self.pool_of(waiter.kind, reply) else { return (answer, None) };
-        let bytes = waiter.weight_of(reply);
+        let Some(pool) = self.pool_of(reply_handle.kind, reply) else { return (answer, None) };
+        let bytes = reply_handle.weight_of(reply);
         if bytes < WEIGHED_BYTES_MIN {
             return (answer, None);
         }
         let account = self.account_in(pool);
-        if !waiter.kind.is_write()
+        if !reply_handle.kind.is_write()
             && let Err(refusal) = account.check_reply(bytes)
         {
             return (Err(refusal), None);
@@ -537,7 +532,7 @@ impl SessionState {
         let is_owned = is_list
             || is_from_write
             || is_copy
-            || self.owned == ReplyMemoryOwnership::All
+            || self.owned == ReplyOwnership::All
             || self.remakes;
         self.pool.as_ref().filter(|_| is_owned)
     }
@@ -545,7 +540,7 @@ impl SessionState {
     /// Counts a command as started and returns its admission permit. Returns `None` if the command
     /// must wait for conflicting earlier commands or for admission.
     #[inline]
-    fn begin(&mut self, kind: CommandKind, demand: WriteCostAndPriority) -> Option<WritePermit> {
+    fn begin(&mut self, kind: CommandKind, demand: WriteDemand) -> Option<WritePermit> {
         let blocked = match kind {
             CommandKind::Write => self.reads > 0 || self.is_writing_alone,
             CommandKind::Staged => !self.is_idle(),
@@ -565,7 +560,7 @@ impl SessionState {
     }
 
     /// Counts a read that has joined a batch of pipelined writes.
-    fn place(&mut self, kind: CommandKind, views: &PipelinedWideReadCounter) {
+    fn place(&mut self, kind: CommandKind, views: &WideReadCounter) {
         self.placed += 1;
         self.views.extend(kind.is_wide().then(|| Rc::clone(&views.0)));
     }
@@ -581,7 +576,7 @@ impl SessionState {
 #[derive(Debug)]
 #[expect(clippy::struct_excessive_bools, reason = "they are independent facts")]
 pub(crate) struct ReplyHandle {
-    pipeline: SharedSessionState,
+    shared_session: SharedSession,
     number: u64,
     kind: CommandKind,
     permit: WritePermit,

@@ -5,11 +5,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_api::buffers::Pool;
-use quorate_api::load::Ledger;
+use quorate_api::load::LoadByUser;
 use quorate_api::settings::LiveSettings;
 use quorate_api::versioned::TxnLimits;
 use quorate_api::{Consistency, EvictionPolicy};
-use quorate_consensus::{Pace, ReplicaResourceShare};
+use quorate_consensus::{Pace, ResourceShare};
 use quorate_engine::EngineFactory;
 
 /// The settings that a node passes to its replica at startup.
@@ -27,7 +27,7 @@ pub struct Settings {
     /// the whole process.
     pub live: LiveSettings,
     /// This replica's share of the other process-wide limits.
-    pub share: ReplicaResourceShare,
+    pub share: ResourceShare,
     /// The eviction policy for data beyond the memory limit. It takes effect when this replica is
     /// the leader.
     pub eviction_policy: EvictionPolicy,
@@ -45,5 +45,5 @@ pub struct Settings {
     /// The node's memory for requests and replies.
     pub buffers: Pool,
     /// The node's write load by user.
-    pub ledger: Ledger,
+    pub ledger: LoadByUser,
 }

@@ -16,7 +16,7 @@
 
 use std::time::Duration;
 
-use quorate_consensus::planted::{self, Planted};
+use quorate_consensus::planted::{self, PlantedBug};
 use quorate_env::{Clock, Mono};
 
 /// How much faster or slower than monotonic time timestamps may run.
@@ -74,14 +74,19 @@ pub(crate) struct TimestampClock {
 impl TimestampClock {
     /// Records a reading `wall_ms` of the wall clock that is near the clocks of a majority, or that
     /// nobody can prove wrong.
-    pub(crate) fn found_near(&mut self, wall_ms: u64, now: Mono, witness: PeerClockAgreement) {
+    pub(crate) fn found_near(
+        &mut self,
+        wall_ms: u64,
+        now: Mono,
+        clock_agreement: PeerClockAgreement,
+    ) {
         let is_steady = |before: &WallClockReading| {
             let passed_ms = u64::try_from(now.since(before.at).as_millis()).unwrap_or(u64::MAX);
             let expected_ms = before.wall_ms.saturating_add(passed_ms);
             now.since(before.at) < LATELY && wall_ms.abs_diff(expected_ms) <= STEADY_MS
         };
         let steady_since = self.near.filter(is_steady).map_or(now, |before| before.steady_since);
-        let is_trusted = now.since(steady_since) >= witness.trusts_after();
+        let is_trusted = now.since(steady_since) >= clock_agreement.trusts_after();
         self.near = Some(WallClockReading { wall_ms, at: now, steady_since, is_trusted });
     }
 
@@ -98,7 +103,7 @@ impl TimestampClock {
             wall_us.clamp(slowest.saturating_sub(1000), fastest.saturating_add(1000))
         });
         self.last_us = start_us.max(highest_ms.saturating_mul(1000));
-        if planted::is(Planted::TimestampsAhead) {
+        if planted::is(PlantedBug::TimestampsAhead) {
             self.last_us += 1_000_000;
         }
     }
@@ -165,61 +170,65 @@ mod tests {
         }
     }
 
-    fn set(hands: &ManualClock, mono_ms: u64, wall_ms: u64) {
-        hands.mono_ms.store(mono_ms, Ordering::Relaxed);
-        hands.wall_ms.store(wall_ms, Ordering::Relaxed);
+    fn set(manual_clock: &ManualClock, mono_ms: u64, wall_ms: u64) {
+        manual_clock.mono_ms.store(mono_ms, Ordering::Relaxed);
+        manual_clock.wall_ms.store(wall_ms, Ordering::Relaxed);
     }
 
     #[test]
     fn a_new_leader_gives_no_timestamp_below_its_log() {
-        let (hands, mut timestamps) = (ManualClock::default(), TimestampClock::default());
-        set(&hands, 0, 5_000);
-        timestamps.lead_from(9_000, &hands);
-        assert_eq!(timestamps.now_ms(&hands), 9_000);
-        set(&hands, 1_000, 6_000);
-        assert_eq!(timestamps.now_ms(&hands), 9_900, "slowly, until the wall clock has caught up");
+        let (manual_clock, mut timestamps) = (ManualClock::default(), TimestampClock::default());
+        set(&manual_clock, 0, 5_000);
+        timestamps.lead_from(9_000, &manual_clock);
+        assert_eq!(timestamps.now_ms(&manual_clock), 9_000);
+        set(&manual_clock, 1_000, 6_000);
+        assert_eq!(
+            timestamps.now_ms(&manual_clock),
+            9_900,
+            "slowly, until the wall clock has caught up"
+        );
     }
 
     #[test]
     fn a_wall_clock_that_jumps_ahead_is_followed_slowly() {
-        let (hands, mut timestamps) = (ManualClock::default(), TimestampClock::default());
-        set(&hands, 0, 10_000);
-        timestamps.lead_from(0, &hands);
-        set(&hands, 1_000, 3_600_000);
-        assert_eq!(timestamps.now_ms(&hands), 11_100);
+        let (manual_clock, mut timestamps) = (ManualClock::default(), TimestampClock::default());
+        set(&manual_clock, 0, 10_000);
+        timestamps.lead_from(0, &manual_clock);
+        set(&manual_clock, 1_000, 3_600_000);
+        assert_eq!(timestamps.now_ms(&manual_clock), 11_100);
     }
 
     #[test]
     fn a_wall_clock_that_jumps_back_never_turns_timestamps_back() {
-        let (hands, mut timestamps) = (ManualClock::default(), TimestampClock::default());
-        set(&hands, 0, 10_000);
-        timestamps.lead_from(0, &hands);
-        set(&hands, 100, 0);
-        assert_eq!(timestamps.now_ms(&hands), 10_090);
+        let (manual_clock, mut timestamps) = (ManualClock::default(), TimestampClock::default());
+        set(&manual_clock, 0, 10_000);
+        timestamps.lead_from(0, &manual_clock);
+        set(&manual_clock, 100, 0);
+        assert_eq!(timestamps.now_ms(&manual_clock), 10_090);
     }
 
     #[test]
     fn a_wall_clock_that_jumps_between_the_votes_and_the_term_is_not_believed() {
         for jumped_ms in [5 * 3_600_000, 0] {
-            let hands = ManualClock::default();
+            let manual_clock = ManualClock::default();
             let mut timestamps = TimestampClock::default();
-            set(&hands, 0, 1_000_000);
-            timestamps.found_near(1_000_000, hands.boottime(), PeerClockAgreement::Majority);
-            set(&hands, 100, jumped_ms);
-            timestamps.lead_from(0, &hands);
-            let began_ms = timestamps.now_ms(&hands);
+            set(&manual_clock, 0, 1_000_000);
+            timestamps.found_near(1_000_000, manual_clock.boottime(), PeerClockAgreement::Majority);
+            set(&manual_clock, 100, jumped_ms);
+            timestamps.lead_from(0, &manual_clock);
+            let began_ms = timestamps.now_ms(&manual_clock);
             assert!((1_000_089..=1_000_111).contains(&began_ms), "{began_ms}");
         }
     }
 
     #[test]
     fn a_steady_wall_clock_is_kept_exactly() {
-        let (hands, mut timestamps) = (ManualClock::default(), TimestampClock::default());
-        set(&hands, 0, 10_000);
-        timestamps.lead_from(0, &hands);
+        let (manual_clock, mut timestamps) = (ManualClock::default(), TimestampClock::default());
+        set(&manual_clock, 0, 10_000);
+        timestamps.lead_from(0, &manual_clock);
         for step in 1..100 {
-            set(&hands, step * 7, 10_000 + step * 7);
-            assert_eq!(timestamps.now_ms(&hands), 10_000 + step * 7);
+            set(&manual_clock, step * 7, 10_000 + step * 7);
+            assert_eq!(timestamps.now_ms(&manual_clock), 10_000 + step * 7);
         }
     }
 
@@ -227,30 +236,30 @@ mod tests {
 
     #[test]
     fn time_that_passed_in_sleep_has_passed() {
-        let (hands, mut timestamps) = (ManualClock::default(), TimestampClock::default());
-        set(&hands, 0, 10_000);
-        timestamps.lead_from(0, &hands);
-        set(&hands, 1_000, 11_000 + 8 * HOUR_MS);
-        hands.slept_ms.store(8 * HOUR_MS, Ordering::Relaxed);
-        assert_eq!(timestamps.now_ms(&hands), 11_000 + 8 * HOUR_MS);
+        let (manual_clock, mut timestamps) = (ManualClock::default(), TimestampClock::default());
+        set(&manual_clock, 0, 10_000);
+        timestamps.lead_from(0, &manual_clock);
+        set(&manual_clock, 1_000, 11_000 + 8 * HOUR_MS);
+        manual_clock.slept_ms.store(8 * HOUR_MS, Ordering::Relaxed);
+        assert_eq!(timestamps.now_ms(&manual_clock), 11_000 + 8 * HOUR_MS);
     }
 
     /// Simulates a leader for `minutes`. Its wall clock is set ahead by `ahead_ms` at the start,
     /// and is read every second. Returns how far the wall clock is then ahead of the timestamps.
-    fn left_after(minutes: u64, ahead_ms: u64, witness: PeerClockAgreement) -> i64 {
-        let (hands, mut timestamps) = (ManualClock::default(), TimestampClock::default());
-        set(&hands, 0, 1_000_000);
-        timestamps.found_near(1_000_000, hands.boottime(), witness);
-        timestamps.lead_from(0, &hands);
+    fn left_after(minutes: u64, ahead_ms: u64, clock_agreement: PeerClockAgreement) -> i64 {
+        let (manual_clock, mut timestamps) = (ManualClock::default(), TimestampClock::default());
+        set(&manual_clock, 0, 1_000_000);
+        timestamps.found_near(1_000_000, manual_clock.boottime(), clock_agreement);
+        timestamps.lead_from(0, &manual_clock);
         let mut last = 0;
         for second in 1..=minutes * 60 {
-            set(&hands, second * 1000, 1_000_000 + second * 1000 + ahead_ms);
-            timestamps.found_near(hands.wall_ms(), hands.boottime(), witness);
-            let timestamp = timestamps.now_ms(&hands);
+            set(&manual_clock, second * 1000, 1_000_000 + second * 1000 + ahead_ms);
+            timestamps.found_near(manual_clock.wall_ms(), manual_clock.boottime(), clock_agreement);
+            let timestamp = timestamps.now_ms(&manual_clock);
             assert!(timestamp > last, "it went back");
             last = timestamp;
         }
-        timestamps.wall_ahead_ms(&hands)
+        timestamps.wall_ahead_ms(&manual_clock)
     }
 
     #[test]

@@ -32,10 +32,10 @@ use quorate_api::limits::{
 use quorate_api::{Args, Call, CommandId, OwnedArgs, Reply, Span, Spec, Transaction, Watch};
 use quorate_consensus::NodeId;
 use quorate_consensus::codec::{put_bytes, put_varint};
-use quorate_keyspace::Indexing;
+use quorate_keyspace::IndexingLimits;
 use quorate_keyspace::keyspace::EXPECTED_MAX;
 
-use quorate_keyspace::{Upcoming, reply_codec};
+use quorate_keyspace::{UpcomingCommand, reply_codec};
 
 pub(crate) use conditions::AclPreconditions;
 pub(crate) use cost::{ApplyDurationClass, LONG_ARGS, WorkEstimate, cost, is_long, mark};
@@ -176,21 +176,21 @@ pub(crate) fn put_origin(out: &mut Vec<u8>, node: NodeId, forward: u64, parts: u
 
 /// The limits of one background cleanup step, which removes expired and deleted data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct ExpiryCleanupLimits {
+pub(crate) struct CleanupLimits {
     pub(crate) expire_max: usize,
     pub(crate) clear_max: usize,
     /// The limits for updating search indexes. Any such update requires cluster format 5.
-    pub(crate) indexing: Indexing,
+    pub(crate) indexing: IndexingLimits,
 }
 
 /// Appends an entry item that runs one background cleanup (housekeeping) step within `limits`.
-pub(crate) fn put_housekeep(out: &mut Vec<u8>, limits: ExpiryCleanupLimits) {
+pub(crate) fn put_housekeep(out: &mut Vec<u8>, limits: CleanupLimits) {
     out.push(if limits.indexing.records_max > 0 { HOUSEKEEP_INDEXES } else { HOUSEKEEP });
     put_varint(out, limits.expire_max as u64);
     put_varint(out, limits.clear_max as u64);
     if limits.indexing.records_max > 0 {
         put_varint(out, limits.indexing.records_max as u64);
-        let Indexing { is_full, pauses_upgrades, .. } = limits.indexing;
+        let IndexingLimits { is_full, pauses_upgrades, .. } = limits.indexing;
         put_varint(out, u64::from(is_full) | u64::from(pauses_upgrades) << 1);
     }
 }
@@ -249,7 +249,7 @@ pub(crate) enum Part {
     Transaction { watches: Vec<Watch>, commands: Vec<Command> },
     Once { client: Span, sequence: u64, fingerprint: u64 },
     Origin { node: NodeId, forward: u64, parts: u64 },
-    Housekeep(ExpiryCleanupLimits),
+    Housekeep(CleanupLimits),
     Tried { reply: Span, commands: Vec<Command> },
     Attempt { ticket: u64, command: Command },
 }
@@ -467,10 +467,10 @@ impl<'a> PartDecoder<'a> {
         Ok(Part::Transaction { watches, commands: self.commands(TRANSACTION_COMMANDS_MAX)? })
     }
 
-    fn indexing(&mut self) -> Result<Indexing, EntryDecodeError> {
+    fn indexing(&mut self) -> Result<IndexingLimits, EntryDecodeError> {
         let records_max = self.count(usize::MAX)?;
         let flags = self.count(3)?;
-        Ok(Indexing { records_max, is_full: flags & 1 != 0, pauses_upgrades: flags & 2 != 0 })
+        Ok(IndexingLimits { records_max, is_full: flags & 1 != 0, pauses_upgrades: flags & 2 != 0 })
     }
 
     fn commands(&mut self, max: usize) -> Result<Vec<Command>, EntryDecodeError> {
@@ -512,11 +512,11 @@ impl<'a> PartDecoder<'a> {
                 forward: self.varint()?,
                 parts: self.varint()?,
             },
-            tag @ (HOUSEKEEP | HOUSEKEEP_INDEXES) => Part::Housekeep(ExpiryCleanupLimits {
+            tag @ (HOUSEKEEP | HOUSEKEEP_INDEXES) => Part::Housekeep(CleanupLimits {
                 expire_max: self.count(usize::MAX)?,
                 clear_max: self.count(usize::MAX)?,
                 indexing: match tag {
-                    HOUSEKEEP => Indexing::default(),
+                    HOUSEKEEP => IndexingLimits::default(),
                     _ => self.indexing()?,
                 },
             }),
@@ -554,7 +554,7 @@ impl<'a> PartDecoder<'a> {
     }
 
     /// Iterates over the commands that are decoded but not yet returned.
-    pub(crate) fn upcoming(&self) -> impl Iterator<Item = Upcoming<'_>> {
+    pub(crate) fn upcoming(&self) -> impl Iterator<Item = UpcomingCommand<'_>> {
         let commands = self.ahead.iter().flat_map(|(part, ..)| part.commands());
         commands.map(|command| (command.db, command.spec, self.args(command)))
     }

@@ -81,7 +81,7 @@ pub enum Frame {
     /// Confirms that the sender has applied the entry at `index`.
     UsersHave { index: Index },
     /// Input for eviction: the memory use of the sender's data (0 with the disk engine), and its
-    /// key reads, encoded by [`quorate_keyspace::Usage`].
+    /// key reads, encoded by [`quorate_keyspace::AccessTable`].
     Usage { applied: Index, bytes: u64, reads: Bytes },
     /// Asks for a [`Frame::Pong`], to measure the round trip.
     Ping { sent_ns: u64 },

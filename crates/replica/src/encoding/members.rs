@@ -17,7 +17,7 @@ use quorate_consensus::NodeId;
 use quorate_consensus::codec::{DecodeError, WireReader, put_bytes, put_varint};
 
 use self::policy::{put_policy, read_policy};
-use crate::encoding::presentation::AdvertisedTopologySettings;
+use crate::encoding::presentation::TopologySettings;
 use crate::encoding::shards::Layout;
 use crate::encoding::split::{self, SplitConfChange};
 
@@ -80,7 +80,7 @@ pub enum ConfChangeMetadata {
     Format(u64),
     /// Stores the topology settings for Redis clients unless the cluster already has them, and
     /// raises the cluster format to at least 6.
-    Presentation(AdvertisedTopologySettings),
+    Presentation(TopologySettings),
     /// Sets a member's zone. An empty string clears the zone.
     Zone(NodeId, String),
     /// Sets or clears the member policy. The listed members become permanent learners.
@@ -235,7 +235,7 @@ impl ConfChangeMetadata {
             11 => Self::Forgotten(node(reader)?, reader.text()?),
             12 => Self::Layout(Layout::decode(reader.bytes()?)?),
             split::NOTE => Self::OfSplit(SplitConfChange::read(reader)?),
-            14 => Self::Presentation(AdvertisedTopologySettings::decode(reader.bytes()?)?),
+            14 => Self::Presentation(TopologySettings::decode(reader.bytes()?)?),
             other => return Err(DecodeError::Tag(other.into())),
         };
         reader.end()?;

@@ -6,7 +6,7 @@
 use bytes::Bytes;
 use quorate_consensus::codec::{DecodeError, WireReader};
 
-/// The first cluster format that stores the [`AdvertisedTopologySettings`].
+/// The first cluster format that stores the [`TopologySettings`].
 pub const PRESENTATION_FORMAT: u64 = 6;
 
 /// The key of the system record.
@@ -14,7 +14,7 @@ pub(crate) const RECORD: &[u8] = b"presentation";
 
 /// The values of the settings `always-primary` and `cluster-direct-routing`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct AdvertisedTopologySettings {
+pub struct TopologySettings {
     /// True if followers report themselves as primaries.
     pub is_always_primary: bool,
     /// True if Redis Cluster clients see the leaders of the shards as masters. Nodes ignore the
@@ -25,7 +25,7 @@ pub struct AdvertisedTopologySettings {
     pub had_explicit_always_primary: bool,
 }
 
-impl AdvertisedTopologySettings {
+impl TopologySettings {
     pub(crate) fn encode(self) -> Bytes {
         let flags =
             [self.is_always_primary, self.has_direct_routing, self.had_explicit_always_primary];
@@ -49,10 +49,8 @@ mod tests {
 
     #[test]
     fn the_encoding_is_fixed() {
-        let presentation = AdvertisedTopologySettings {
-            is_always_primary: true,
-            ..AdvertisedTopologySettings::default()
-        };
+        let presentation =
+            TopologySettings { is_always_primary: true, ..TopologySettings::default() };
         let note = ConfChangeMetadata::Presentation(presentation);
         assert_eq!(note.encode(), [14, 3, 1, 0, 0].as_slice());
         assert_eq!(ConfChangeMetadata::decode(note.encode()), Ok(note));

@@ -47,7 +47,7 @@ pub struct Layout {
     /// The split in progress, if any. `map` does not reflect this split yet.
     pub split: Option<Split>,
     /// Whether an operator has asked to cancel or undo the split in progress.
-    pub wish: RequestedSplitOutcome,
+    pub wish: SplitDecision,
     /// The numbers of the splits that created shards. A replica from any other split is an orphan,
     /// even if a later split has reused its shard ID.
     pub made_by: Vec<u64>,
@@ -69,7 +69,7 @@ pub struct Layout {
 
 /// The outcome that an operator has requested for the split in progress.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum RequestedSplitOutcome {
+pub enum SplitDecision {
     /// Complete the split.
     #[default]
     GoOn = 1,
@@ -151,10 +151,10 @@ impl Layout {
         let initial_members = members.collect::<Result<_, _>>()?;
         let wanted_shards = read_u16(reader)?;
         let (wish, split) = match reader.u8()? {
-            0 => (RequestedSplitOutcome::GoOn, None),
-            1 => (RequestedSplitOutcome::GoOn, Some(read_split(reader)?)),
-            2 => (RequestedSplitOutcome::Cancel, Some(read_split(reader)?)),
-            3 => (RequestedSplitOutcome::Adopt, Some(read_split(reader)?)),
+            0 => (SplitDecision::GoOn, None),
+            1 => (SplitDecision::GoOn, Some(read_split(reader)?)),
+            2 => (SplitDecision::Cancel, Some(read_split(reader)?)),
+            3 => (SplitDecision::Adopt, Some(read_split(reader)?)),
             other => return Err(DecodeError::Tag(other.into())),
         };
         let made_by = (0..reader.count(1)?).map(|_| reader.varint()).collect::<Result<_, _>>()?;

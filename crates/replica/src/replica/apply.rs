@@ -5,7 +5,7 @@ use quorate_keyspace::{Change, KeyChange, VERSIONED_KEYS};
 use std::ops::Range;
 
 use quorate_consensus::log::WriteCompletion;
-use quorate_consensus::planted::{self, Planted};
+use quorate_consensus::planted::{self, PlantedBug};
 use quorate_consensus::{CommittedEntry, EntryBody, FatalLogError, Index, SnapshotMetadata};
 use quorate_engine::Background;
 use quorate_env::Mono;
@@ -144,7 +144,7 @@ impl Replica {
             if entry.index <= self.told_to && !is_long {
                 self.judge_slots_of_entry(bytes);
             }
-            if !is_long && cost != ApplyDurationClass::Short && !planted::is(Planted::NoBudget) {
+            if !is_long && cost != ApplyDurationClass::Short && !planted::is(PlantedBug::NoBudget) {
                 // Buffer the replies, because clients would receive them twice if the entry is
                 // rolled back.
                 let mut answers = std::mem::take(&mut self.apply_queue.answers);
@@ -227,7 +227,7 @@ impl Replica {
         let (mut attempted, mut waiting) = (Vec::new(), Vec::new());
         let (mut changes, mut views) = (None, Vec::new());
         let applied = by(machine, &mut |owner, told| {
-            let waiter = match told {
+            let reply_handle = match told {
                 ApplyOutput::Batch(count) => return addressees.begin(writes, owner, count, began),
                 ApplyOutput::Flushed(it) => return addressees.note_flushes(owner, entry.index, it),
                 ApplyOutput::Wrote(revisions) => return addressees.note_author(owner, revisions),
@@ -237,18 +237,20 @@ impl Replica {
             match (owner, told) {
                 (ReplyDestination::Ticket(id), ApplyOutput::Answer(it)) => attempted.push((id, it)),
                 (_, ApplyOutput::Answer(answer)) => {
-                    if let Some(waiter) = waiter {
-                        reads.served += u64::from(waiter.is_placed());
-                        released.extend(waiter.answer(answer, entry.index.0));
+                    if let Some(reply_handle) = reply_handle {
+                        reads.served += u64::from(reply_handle.is_placed());
+                        released.extend(reply_handle.answer(answer, entry.index.0));
                     }
                 }
                 (_, ApplyOutput::Everywhere(reply)) => {
-                    changes.get_or_insert_with(Vec::new).extend(waiter.map(|it| (it, reply)));
+                    changes.get_or_insert_with(Vec::new).extend(reply_handle.map(|it| (it, reply)));
                 }
                 (_, ApplyOutput::Waits { ticket, part }) => {
-                    waiting.extend(waiter.map(|waiter| (waiter, ticket, part)));
+                    waiting.extend(reply_handle.map(|reply_handle| (reply_handle, ticket, part)));
                 }
-                (_, ApplyOutput::View(view)) => views.extend(waiter.map(|waiter| (waiter, view))),
+                (_, ApplyOutput::View(view)) => {
+                    views.extend(reply_handle.map(|reply_handle| (reply_handle, view)))
+                }
                 _ => unreachable!("it is no answer"),
             }
             if let ReplyDestination::Origin { node, .. } = owner
@@ -262,8 +264,8 @@ impl Replica {
         });
         applied.map_err(|error| stop_for_entry(entry, &error))?;
         self.discount_replayed_writes(entry.index);
-        for (waiter, view) in views {
-            self.reads.deferred.start_placed(&self.local, waiter, *view);
+        for (reply_handle, view) in views {
+            self.reads.deferred.start_placed(&self.local, reply_handle, *view);
         }
         self.durability.entry_applied(entry, self.local.machine.last_records);
         let effects = &mut self.local.effects;
@@ -371,14 +373,14 @@ impl Replica {
         was_leading: bool,
     ) -> Result<(), FatalError> {
         let leads = !was_leading && self.role.leader(&self.local).is_some();
-        if before.is_some() || planted::is(Planted::ForkOneEntryLate) {
+        if before.is_some() || planted::is(PlantedBug::ForkOneEntryLate) {
             self.follow_split(self.has_just_split())?;
         }
         if before.is_some() {
             // A new voter does not campaign until it knows that it is a voter.
             self.local.tell_commit_to_all(entry.index);
             let commit = self.local.group.as_ref().map(quorate_consensus::Group::commit);
-            self.local.leavers.others_know = commit.unwrap_or_default();
+            self.local.removal_progress.others_know = commit.unwrap_or_default();
         }
         let is_awaited = self.awaited.is_some_and(|index| index <= entry.index);
         if before.is_some() || entry.body == EntryBody::Empty || is_awaited || leads {
@@ -427,8 +429,8 @@ impl Replica {
     pub fn release_held(&mut self) -> bool {
         let released = std::mem::take(&mut self.local.released);
         let mut any = false;
-        for pipeline in released {
-            any |= self.go_on(&pipeline);
+        for shared_session in released {
+            any |= self.go_on(&shared_session);
         }
         self.admit_waiting() || any
     }

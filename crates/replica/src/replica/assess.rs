@@ -4,7 +4,7 @@ use quorate_consensus::Index;
 
 use crate::context::disk_state::DiskState;
 use crate::context::local::ReplicaContext;
-use crate::context::service::outage::Contact;
+use crate::context::service::outage::LeaderContact;
 use crate::context::service::{DiskFault, Outage, ServiceState, Timeout};
 use crate::replica::role::{Follower, Role};
 
@@ -12,7 +12,7 @@ impl ReplicaContext {
     /// On each tick: advances the outage timers, and updates the service state.
     pub(crate) fn tick_service(&mut self, role: &Role) {
         let contact = match self.contact(role) {
-            Contact::Connected if self.is_closed_to_clients() => Contact::Disconnected,
+            LeaderContact::Connected if self.is_closed_to_clients() => LeaderContact::Disconnected,
             contact => contact,
         };
         let tick = self.settings.pace.tick.as_micros().max(1);
@@ -28,7 +28,7 @@ impl ReplicaContext {
             (Role::Leader(_), _) => self.leader_state(),
             // A full disk keeps this node from replying, whichever member leads next.
             (Role::Follower(follower), contact)
-                if contact == Contact::Connected || self.disk_state() >= DiskState::Full =>
+                if contact == LeaderContact::Connected || self.disk_state() >= DiskState::Full =>
             {
                 self.follower_state(follower)
             }
@@ -40,14 +40,14 @@ impl ReplicaContext {
     }
 
     #[inline]
-    fn contact(&self, role: &Role) -> Contact {
+    fn contact(&self, role: &Role) -> LeaderContact {
         match role {
-            Role::Leader(_) => Contact::Connected,
+            Role::Leader(_) => LeaderContact::Connected,
             Role::Follower(Follower { leader, .. }) => {
                 let is_linked = self.is_reachable(*leader) && self.has_bulk_link(*leader);
-                if is_linked { Contact::Connected } else { Contact::Disconnected }
+                if is_linked { LeaderContact::Connected } else { LeaderContact::Disconnected }
             }
-            Role::Leaderless => Contact::Leaderless,
+            Role::Leaderless => LeaderContact::Leaderless,
         }
     }
 

@@ -4,13 +4,13 @@
 use std::rc::Rc;
 
 use quorate_consensus::log::{HardState, Log, LogBatch, SubmitError};
-use quorate_consensus::{Group, GroupId, GroupStartParams, Index, NodeId, SnapshotMetadata, Term};
+use quorate_consensus::{Group, GroupId, GroupInit, Index, NodeId, SnapshotMetadata, Term};
 use quorate_env::Mono;
 
 use crate::context::effects::FatalError;
 use crate::context::observer::SimulationObserver;
 use crate::encoding::members::Member;
-use crate::encoding::presentation::AdvertisedTopologySettings;
+use crate::encoding::presentation::TopologySettings;
 use crate::encoding::shards::GroupShardingRole;
 use crate::replica::Replica;
 
@@ -41,7 +41,7 @@ impl Replica {
         initial_members: &[(NodeId, Member)],
         format: u64,
         shards: Option<GroupShardingRole>,
-        presentation: Option<AdvertisedTopologySettings>,
+        presentation: Option<TopologySettings>,
     ) -> Result<(), String> {
         let made = self.local.machine.bootstrap(initial_members, format, shards, presentation);
         made.map_err(|error| error.to_string())?;
@@ -67,7 +67,7 @@ impl Replica {
     /// The log can't be used.
     pub fn join(&mut self, seed: u64, since: Mono) -> Result<(), FatalError> {
         let (hard_state, doubt) = self.found_state;
-        let start = GroupStartParams {
+        let start = GroupInit {
             group: self.local.id,
             node: self.local.node,
             pace: self.local.settings.pace,

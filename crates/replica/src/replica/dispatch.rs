@@ -11,18 +11,18 @@ use quorate_api::reply::ReplyCause;
 use quorate_api::{
     Args, Call, Consistency, Error, ErrorCode, Idempotency, OwnedCall, Reply, Spec, Transaction,
 };
-use quorate_consensus::planted::{self, Planted};
+use quorate_consensus::planted::{self, PlantedBug};
 use quorate_keyspace::{Read, reads_only_named_keys};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use crate::commands::propose::free_space::memory_refusal;
-use crate::commands::users::UserAndAclPreconditions;
+use crate::commands::users::UserConditions;
 use crate::commands::write::batch::PipelinedReadOrder;
 use crate::commands::write::staging;
-use crate::context::admission::demand::WriteCostAndPriority;
+use crate::context::admission::demand::WriteDemand;
 use crate::context::session::{
-    CommandAwaitingPredecessors, CommandKind, CommandStartDecision, ReadSizeClass, ReadyCommand,
-    ReplyHandle, SharedSessionState, bytes_of,
+    CommandKind, QueuedCommand, ReadSizeClass, ReadyCommand, ReplyHandle, SharedSession,
+    StartDecision, bytes_of,
 };
 use crate::encoding::entry;
 use crate::replica::Replica;
@@ -42,39 +42,40 @@ const SEARCH_IN_LOG: &str = "FT.SEARCH, FT.INFO and FT._LIST are not supported i
 
 impl Replica {
     /// Accepts one command from a client.
-    pub fn submit(&mut self, pipeline: &SharedSessionState, call: &Call<'_>) {
+    pub fn submit(&mut self, shared_session: &SharedSession, call: &Call<'_>) {
         // Internal commands do not count as stale reads, although the router of a sharded node
         // sends them through a client session.
-        if self.is_stale(pipeline, call.consistency)
+        if self.is_stale(shared_session, call.consistency)
             && !call.spec.asked_for(call.args).is_write()
             && !call.spec.flags.has(Flags::INTERNAL)
         {
             self.reads.freshness.record_read();
         }
-        self.submit_internal(pipeline, call);
+        self.submit_internal(shared_session, call);
     }
 
-    fn is_stale(&self, pipeline: &SharedSessionState, requested: Consistency) -> bool {
-        matches!(self.consistency(pipeline, requested), Consistency::Stale { .. })
+    fn is_stale(&self, shared_session: &SharedSession, requested: Consistency) -> bool {
+        matches!(self.consistency(shared_session, requested), Consistency::Stale { .. })
     }
 
     /// Accepts a command that the node itself issues. Unlike a client's stale read, the command
     /// does not subscribe this node to the leader's commit notifications.
-    pub fn submit_internal(&mut self, pipeline: &SharedSessionState, call: &Call<'_>) {
+    pub fn submit_internal(&mut self, shared_session: &SharedSession, call: &Call<'_>) {
         if let Some(refusal) = self.refusal(call, call.idempotency.is_some()) {
-            return pipeline.refuse(refusal);
+            return shared_session.refuse(refusal);
         }
         if quorate_api::scope::may_refuse(call.spec) {
-            self.judge_slots(pipeline, call);
+            self.judge_slots(shared_session, call);
         }
-        if call.spec.flags.has(Flags::BLOCKING | Flags::INTERNAL) && !self.admit_pop(pipeline, call)
+        if call.spec.flags.has(Flags::BLOCKING | Flags::INTERNAL)
+            && !self.admit_pop(shared_session, call)
         {
             return;
         }
         let asked = call.spec.asked_for(call.args);
-        let mut demand = WriteCostAndPriority::default();
+        let mut demand = WriteDemand::default();
         let kind = if asked.is_write() {
-            demand = WriteCostAndPriority::of_command(asked, call.args);
+            demand = WriteDemand::of_command(asked, call.args);
             if self.keyspace().indexes_words_of(call.db, asked, call.args) {
                 demand.add_indexing(call.args);
             }
@@ -83,26 +84,26 @@ impl Replica {
             if is_staged { CommandKind::Staged } else { CommandKind::Write }
         } else {
             let read_cost = match self.read_cost(call.spec, call.args, call.args.len()) {
-                ReadSizeClass::Keys if pipeline.is_remaking() && self.is_large(call) => {
+                ReadSizeClass::Keys if shared_session.is_remaking() && self.is_large(call) => {
                     ReadSizeClass::Alone
                 }
                 ReadSizeClass::Keys
-                    if pipeline.is_writing()
+                    if shared_session.is_writing()
                         && self.may_read_many(call.db, call.spec, call.args) =>
                 {
                     ReadSizeClass::Wide
                 }
                 read_cost => read_cost,
             };
-            let read_cost = self.with_view(pipeline, read_cost);
-            CommandKind::Read(self.consistency(pipeline, call.consistency), read_cost)
+            let read_cost = self.with_view(shared_session, read_cost);
+            CommandKind::Read(self.consistency(shared_session, call.consistency), read_cost)
         };
         if makes_values(call.spec) {
-            pipeline.remakes();
+            shared_session.remakes();
         }
-        let mark = self.identify(pipeline);
+        let mark = self.identify(shared_session);
         let name = call.idempotency.filter(|_| kind.is_write());
-        self.take_in(pipeline, (kind, demand), 1, |out| {
+        self.take_in(shared_session, (kind, demand), 1, |out| {
             encode(out, &mark, name, |out| entry::put_command(out, call));
         });
     }
@@ -110,32 +111,36 @@ impl Replica {
     /// Exempts a blocking pop, or a command that puts a popped element back, from the ordinary
     /// write timeout. Returns false only if a bug injected for testing has swallowed the command.
     #[inline(never)]
-    fn admit_pop(&mut self, pipeline: &SharedSessionState, call: &Call<'_>) -> bool {
+    fn admit_pop(&mut self, shared_session: &SharedSession, call: &Call<'_>) -> bool {
         let returns = is_return(call.spec.id);
-        if returns && planted::is(Planted::ElementNotReturned) {
-            pipeline.refuse(Ok(Reply::Ok));
+        if returns && planted::is(PlantedBug::ElementNotReturned) {
+            shared_session.refuse(Ok(Reply::Ok));
             return false;
         }
-        if returns && planted::is(Planted::ElementReturnedTwice) {
+        if returns && planted::is(PlantedBug::ElementReturnedTwice) {
             self.writes.push_unawaited(&self.local, |out| entry::put_command(out, call));
         }
-        if (returns || consumes(call)) && !planted::is(Planted::PopTimesOutEarly) {
-            pipeline.expect_pop(returns);
+        if (returns || consumes(call)) && !planted::is(PlantedBug::PopTimesOutEarly) {
+            shared_session.expect_pop(returns);
         }
         true
     }
 
     /// Accepts a transaction. A read-only transaction without watched keys is served as a read.
-    pub fn submit_transaction(&mut self, pipeline: &SharedSessionState, transaction: &Transaction) {
+    pub fn submit_transaction(
+        &mut self,
+        shared_session: &SharedSession,
+        transaction: &Transaction,
+    ) {
         let calls = &transaction.calls;
         let is_read = |call: &OwnedCall| call.spec.asked_for(call.args.as_args()).is_read();
         let reads = transaction.watches.is_empty() && calls.iter().all(is_read);
         let args = calls.iter().map(|call| call.args.as_args().len()).sum();
         let kind = if reads {
-            if self.is_stale(pipeline, Consistency::Configured) {
+            if self.is_stale(shared_session, Consistency::Configured) {
                 self.reads.freshness.record_read();
             }
-            let is_writing = pipeline.is_writing();
+            let is_writing = shared_session.is_writing();
             let read_cost = calls.iter().fold(ReadSizeClass::Keys, |so_far, call| {
                 let of_call = call.args.as_args();
                 match so_far.max(self.read_cost(call.spec, of_call, args)) {
@@ -147,37 +152,36 @@ impl Replica {
                     read_cost => read_cost,
                 }
             });
-            let read_cost = self.with_view(pipeline, read_cost);
-            CommandKind::Read(self.consistency(pipeline, Consistency::Configured), read_cost)
+            let read_cost = self.with_view(shared_session, read_cost);
+            CommandKind::Read(self.consistency(shared_session, Consistency::Configured), read_cost)
         } else {
             CommandKind::Write
         };
         if let Some(refusal) = self.transaction_refusal(transaction) {
-            return pipeline.refuse(refusal);
+            return shared_session.refuse(refusal);
         }
         let searches = |call: &OwnedCall| call.spec.family == Family::Search && call.spec.is_read();
         if !reads && calls.iter().any(searches) {
-            return pipeline.refuse(Ok(Reply::err(SEARCH_IN_LOG)));
+            return shared_session.refuse(Ok(Reply::err(SEARCH_IN_LOG)));
         }
-        self.judge_slots_of(pipeline, transaction);
+        self.judge_slots_of(shared_session, transaction);
         if kind.is_write() {
             self.local.count_arguments(args + transaction.watches.len());
         }
         if calls.iter().any(|call| makes_values(call.spec)) {
-            pipeline.remakes();
+            shared_session.remakes();
         }
-        let mark = self.identify(pipeline);
+        let mark = self.identify(shared_session);
         let name = transaction.idempotency.as_ref().filter(|_| kind.is_write());
         let put = |out: &mut Vec<u8>| entry::put_transaction(out, transaction);
-        let demand =
-            if reads { WriteCostAndPriority::default() } else { self.demand_of(transaction) };
-        self.take_in(pipeline, (kind, demand), calls.len() + 1, |out| {
+        let demand = if reads { WriteDemand::default() } else { self.demand_of(transaction) };
+        self.take_in(shared_session, (kind, demand), calls.len() + 1, |out| {
             encode(out, &mark, name, put);
         });
     }
 
-    fn demand_of(&self, transaction: &Transaction) -> WriteCostAndPriority {
-        let mut demand = WriteCostAndPriority::of_transaction(transaction);
+    fn demand_of(&self, transaction: &Transaction) -> WriteDemand {
+        let mut demand = WriteDemand::of_transaction(transaction);
         for call in transaction.calls.iter().filter(|call| call.spec.is_write()) {
             if self.keyspace().indexes_words_of(call.db, call.spec, call.args.as_args()) {
                 demand.add_indexing(call.args.as_args());
@@ -189,10 +193,10 @@ impl Replica {
     /// Attributes the session's next command to its user, and returns the user ID and the
     /// conditions (ACL version and scope) to log with the command.
     #[inline]
-    fn identify(&mut self, pipeline: &SharedSessionState) -> UserAndAclPreconditions {
-        let mark = UserAndAclPreconditions::of(self.keyspace(), pipeline);
+    fn identify(&mut self, shared_session: &SharedSession) -> UserConditions {
+        let mark = UserConditions::of(self.keyspace(), shared_session);
         let acl_version = mark.conditions.acl_version;
-        pipeline.identify(acl_version, || self.admission.user(&self.local, acl_version));
+        shared_session.identify(acl_version, || self.admission.user(&self.local, acl_version));
         mark
     }
 
@@ -200,22 +204,22 @@ impl Replica {
     /// control allow it to start.
     fn take_in(
         &mut self,
-        pipeline: &SharedSessionState,
-        (kind, demand): (CommandKind, WriteCostAndPriority),
+        shared_session: &SharedSession,
+        (kind, demand): (CommandKind, WriteDemand),
         commands: usize,
         encode: impl Fn(&mut Vec<u8>),
     ) {
-        match pipeline.enter_with(kind, demand) {
-            CommandStartDecision::Go(waiter) => self.route(waiter, commands, encode),
-            CommandStartDecision::Hold(number) => {
+        match shared_session.enter_with(kind, demand) {
+            StartDecision::Go(reply_handle) => self.route(reply_handle, commands, encode),
+            StartDecision::Hold(number) => {
                 let mut part = Vec::new();
                 encode(&mut part);
-                pipeline.hold(CommandAwaitingPredecessors { number, kind, part, demand });
+                shared_session.hold(QueuedCommand { number, kind, part, demand });
                 if kind.is_write() {
-                    self.release_writes(pipeline);
-                    self.await_turn(pipeline);
+                    self.release_writes(shared_session);
+                    self.await_turn(shared_session);
                 } else {
-                    self.go_on(pipeline);
+                    self.go_on(shared_session);
                 }
             }
         }
@@ -223,11 +227,11 @@ impl Replica {
     }
 
     /// Starts a session's queued writes and the reads between them, while admission control allows.
-    pub(crate) fn release_writes(&mut self, pipeline: &SharedSessionState) {
-        while let Some((reads, write)) = pipeline.release_with_reads(&self.reads.views) {
+    pub(crate) fn release_writes(&mut self, shared_session: &SharedSession) {
+        while let Some((reads, write)) = shared_session.release_with_reads(&self.reads.views) {
             self.execute(write);
             reads.into_iter().for_each(|read| self.place_read(PipelinedReadOrder::Before, read));
-            self.go_on(pipeline);
+            self.go_on(shared_session);
         }
     }
 
@@ -249,9 +253,9 @@ impl Replica {
     /// Makes a wide read (such as SCAN) wait for earlier writes instead of taking a keyspace view
     /// between them, if the view could pin another version of a large value, or views already pin
     /// too much memory.
-    fn with_view(&self, pipeline: &SharedSessionState, read_cost: ReadSizeClass) -> ReadSizeClass {
-        let is_placed = read_cost == ReadSizeClass::Wide && pipeline.is_writing();
-        if is_placed && (pipeline.is_remaking() || self.holds_too_much()) {
+    fn with_view(&self, shared_session: &SharedSession, read_cost: ReadSizeClass) -> ReadSizeClass {
+        let is_placed = read_cost == ReadSizeClass::Wide && shared_session.is_writing();
+        if is_placed && (shared_session.is_remaking() || self.holds_too_much()) {
             ReadSizeClass::Alone
         } else {
             read_cost
@@ -274,25 +278,26 @@ impl Replica {
     }
 
     /// Adds a read to the write batch, before or after the most recent write.
-    fn place_read(&mut self, side: PipelinedReadOrder, (waiter, part): ReadyCommand) {
-        self.keep_if_split_is_planned(&waiter, &part);
+    fn place_read(&mut self, side: PipelinedReadOrder, (reply_handle, part): ReadyCommand) {
+        self.keep_if_split_is_planned(&reply_handle, &part);
         let keyspace = Some(self.local.keyspace()).filter(|keyspace| keyspace.may_be_cold());
-        self.writes.place(side, waiter, &part, keyspace);
+        self.writes.place(side, reply_handle, &part, keyspace);
     }
 
     /// Starts as many queued commands of a session as possible. Returns true if any has started.
-    pub(crate) fn go_on(&mut self, pipeline: &SharedSessionState) -> bool {
-        if !pipeline.may_proceed(&self.local) {
+    pub(crate) fn go_on(&mut self, shared_session: &SharedSession) -> bool {
+        if !shared_session.may_proceed(&self.local) {
             return false;
         }
         let mut any = false;
-        while let Some(released) = pipeline.release(self.writes.accepts_reads(), &self.reads.views)
+        while let Some(released) =
+            shared_session.release(self.writes.accepts_reads(), &self.reads.views)
         {
             any = true;
             self.execute_held(released);
         }
-        if pipeline.is_next_held_a_write() {
-            self.await_turn(pipeline);
+        if shared_session.is_next_held_a_write() {
+            self.await_turn(shared_session);
         }
         any
     }
@@ -318,9 +323,9 @@ impl Replica {
         })
     }
 
-    fn consistency(&self, pipeline: &SharedSessionState, asked: Consistency) -> Consistency {
+    fn consistency(&self, shared_session: &SharedSession, asked: Consistency) -> Consistency {
         if asked == Consistency::Configured {
-            pipeline.consistency().unwrap_or(self.settings.consistency)
+            shared_session.consistency().unwrap_or(self.settings.consistency)
         } else {
             asked
         }
@@ -399,8 +404,8 @@ impl Replica {
     /// Starts a command that has just left its session's queue. A read that follows unsent writes
     /// joins their batch.
     fn execute_held(&mut self, released: ReadyCommand) {
-        let waiter = &released.0;
-        if waiter.is_placed() {
+        let reply_handle = &released.0;
+        if reply_handle.is_placed() {
             return self.place_read(PipelinedReadOrder::After, released);
         }
         if self.availability.stopped.is_some() {
@@ -414,33 +419,38 @@ impl Replica {
     /// may move its keys. Only the root group has a shard layout, and only once that split is
     /// planned.
     #[inline]
-    fn keep_if_split_is_planned(&self, waiter: &ReplyHandle, part: &[u8]) {
+    fn keep_if_split_is_planned(&self, reply_handle: &ReplyHandle, part: &[u8]) {
         if self.layout().is_some() {
-            waiter.keep_for_resubmission(part);
+            reply_handle.keep_for_resubmission(part);
         }
     }
 
-    fn execute(&mut self, (waiter, part): ReadyCommand) {
-        self.keep_if_split_is_planned(&waiter, &part);
-        let commands = if waiter.kind().is_write() { entry::commands_in(&part) } else { 0 };
-        self.route(waiter, commands, |out| out.extend_from_slice(&part));
+    fn execute(&mut self, (reply_handle, part): ReadyCommand) {
+        self.keep_if_split_is_planned(&reply_handle, &part);
+        let commands = if reply_handle.kind().is_write() { entry::commands_in(&part) } else { 0 };
+        self.route(reply_handle, commands, |out| out.extend_from_slice(&part));
         self.wake();
     }
 
     /// Passes a command that may start to the write batch, to the queue of multi-step writes, or to
     /// the read path. A write counts as `commands` commands in its batch.
     #[inline]
-    fn route(&mut self, waiter: ReplyHandle, commands: usize, encode: impl FnOnce(&mut Vec<u8>)) {
+    fn route(
+        &mut self,
+        reply_handle: ReplyHandle,
+        commands: usize,
+        encode: impl FnOnce(&mut Vec<u8>),
+    ) {
         let on = &mut self.local;
-        match waiter.kind() {
-            CommandKind::Write => self.writes.push(|| on.now(), commands, waiter, encode),
+        match reply_handle.kind() {
+            CommandKind::Write => self.writes.push(|| on.now(), commands, reply_handle, encode),
             CommandKind::Staged => {
                 let mut part = Vec::new();
                 encode(&mut part);
-                self.staging.stage(on, &mut self.writes, waiter, &part);
+                self.staging.stage(on, &mut self.writes, reply_handle, &part);
             }
             CommandKind::Read(consistency, _) => {
-                self.reads.take_in(on, consistency, waiter, encode);
+                self.reads.take_in(on, consistency, reply_handle, encode);
             }
         }
     }
@@ -453,7 +463,7 @@ fn makes_values(spec: &Spec) -> bool {
 
 fn encode(
     out: &mut Vec<u8>,
-    mark: &UserAndAclPreconditions,
+    mark: &UserConditions,
     name: Option<&Idempotency>,
     put: impl FnOnce(&mut Vec<u8>),
 ) {

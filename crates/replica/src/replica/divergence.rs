@@ -24,7 +24,7 @@ use std::time::Duration;
 use quorate_consensus::{Index, MembershipConfig, NodeId};
 use quorate_env::Mono;
 
-use crate::context::divergence::{DISPUTED, MemberDigestReports};
+use crate::context::divergence::{DISPUTED, DigestReports};
 use crate::context::effects::NodeEffect;
 use crate::replica::Replica;
 
@@ -149,7 +149,7 @@ impl Replica {
             return false;
         }
         let (own, told) = (self.node, &self.divergence.told);
-        let majority = |says: &dyn Fn(&MemberDigestReports) -> bool| {
+        let majority = |says: &dyn Fn(&DigestReports) -> bool| {
             configuration.has_quorum(|voter| voter != own && told.get(&voter).is_some_and(says))
         };
         let digests = told.values().flat_map(|told| &told.digests);
@@ -201,7 +201,7 @@ impl Replica {
     /// Requests a new entry on each tick while this node's state is disputed after a restart. The
     /// members need new entries to compare their digests, even if no client writes.
     pub(crate) fn tick_dispute(&mut self) {
-        let is_open = |told: &MemberDigestReports| told.agrees.is_none();
+        let is_open = |told: &DigestReports| told.agrees.is_none();
         let has_enough = self.machine.entries >= ENTRIES;
         if self.divergence.disputed && !has_enough && self.divergence.told.values().any(is_open) {
             self.local.want_timestamp(self.machine.keyspace().timestamp_ms() + 1);

@@ -9,7 +9,7 @@ use quorate_consensus::{Group, GroupRole};
 
 use crate::context::disk_state::DiskState;
 use crate::replica::Replica;
-use crate::replica::timings::CommitApplyHistograms;
+use crate::replica::timings::EntryLatencies;
 use crate::storage::snapshots::PersistenceMode;
 
 impl Replica {
@@ -93,7 +93,7 @@ impl Replica {
     }
 
     /// The write latencies since startup.
-    pub fn timings(&self) -> &CommitApplyHistograms {
+    pub fn timings(&self) -> &EntryLatencies {
         &self.timings
     }
 

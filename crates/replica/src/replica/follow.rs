@@ -16,7 +16,7 @@ use quorate_keyspace::RepeatedRead;
 
 use crate::commands::read::followers::{BlockedRead, BlockedReadWaker};
 use crate::context::availability::shutting_down;
-use crate::context::session::SharedSessionState;
+use crate::context::session::SharedSession;
 use crate::replica::Replica;
 use crate::state::rights;
 
@@ -33,7 +33,7 @@ enum BlockingReadStage {
 pub struct BlockingStreamRead {
     read: RepeatedRead,
     number: u64,
-    bell: Rc<BlockedReadWaker>,
+    read_waker: Rc<BlockedReadWaker>,
     stage: BlockingReadStage,
     /// The number of replies to the session's earlier commands that must be delivered first.
     ahead: usize,
@@ -58,7 +58,7 @@ impl BlockingStreamRead {
     /// memory limits for blocked commands.
     pub fn begin(
         replica: &mut Replica,
-        pipeline: &SharedSessionState,
+        shared_session: &SharedSession,
         call: &Call<'_>,
     ) -> Option<Self> {
         let read = RepeatedRead::of(call)?;
@@ -67,47 +67,61 @@ impl BlockingStreamRead {
             return None;
         }
         let until = read.patience.ends(replica.now().0).map(Mono);
-        let (calls, ahead) = (read.questions(), pipeline.outstanding());
+        let (calls, ahead) = (read.questions(), shared_session.outstanding());
         let stage = if calls.is_empty() {
-            replica.submit_internal(pipeline, &read.call.as_call());
+            replica.submit_internal(shared_session, &read.call.as_call());
             BlockingReadStage::Reading
         } else {
-            replica.submit_transaction(pipeline, &Transaction { calls, ..Transaction::default() });
+            replica.submit_transaction(
+                shared_session,
+                &Transaction { calls, ..Transaction::default() },
+            );
             BlockingReadStage::Asking
         };
-        let (bell, clients) = (Rc::<BlockedReadWaker>::default(), &mut replica.blocked);
+        let (read_waker, clients) = (Rc::<BlockedReadWaker>::default(), &mut replica.blocked);
         let _load = clients.put(read.call.args.as_args().payload_bytes(), keys.len());
-        let follower = BlockedRead { keys, bell: Rc::clone(&bell), _load };
+        let follower = BlockedRead { keys, read_waker: Rc::clone(&read_waker), _load };
         let number = clients.followers.enter(follower, replica.local.machine.keyspace_mut());
         let alarm = until.map(|until| replica.env.clock.sleep_until(until));
-        let (has_waited, is_over, acl_version) = (false, false, pipeline.acl_version());
-        Some(Self { read, number, bell, stage, ahead, alarm, has_waited, is_over, acl_version })
+        let (has_waited, is_over, acl_version) = (false, false, shared_session.acl_version());
+        Some(Self {
+            read,
+            number,
+            read_waker,
+            stage,
+            ahead,
+            alarm,
+            has_waited,
+            is_over,
+            acl_version,
+        })
     }
 
     /// Polls the session's next reply. The flag is true if the reply belongs to this blocking read.
     pub fn poll(
         &mut self,
         replica: &mut Replica,
-        pipeline: &SharedSessionState,
+        shared_session: &SharedSession,
         cx: &mut Context<'_>,
     ) -> Poll<(Answer, bool)> {
         if self.ahead > 0 {
-            let answer = ready!(pipeline.poll_answer(cx));
+            let answer = ready!(shared_session.poll_answer(cx));
             self.ahead -= 1;
             return Poll::Ready((answer, false));
         }
         loop {
             match self.stage {
                 BlockingReadStage::Asking => {
-                    let resolved = match ready!(pipeline.poll_answer(cx)) {
+                    let resolved = match ready!(shared_session.poll_answer(cx)) {
                         Ok(Reply::Array(replies)) => self.read.resolve(replies).map_err(Ok),
                         answer => Err(answer),
                     };
-                    if let Err(answer) = resolved.and_then(|()| self.read(replica, pipeline)) {
+                    if let Err(answer) = resolved.and_then(|()| self.read(replica, shared_session))
+                    {
                         return Poll::Ready((answer, true));
                     }
                 }
-                BlockingReadStage::Reading => match ready!(pipeline.poll_answer(cx)) {
+                BlockingReadStage::Reading => match ready!(shared_session.poll_answer(cx)) {
                     Ok(reply) if self.read.goes_on(&reply) => {
                         (self.stage, self.has_waited) = (BlockingReadStage::Waiting, true);
                         // Wake the connection, which may need to notice that its client is now
@@ -132,12 +146,12 @@ impl BlockingStreamRead {
                     if self.is_over || is_late {
                         return Poll::Ready((Ok(self.read.nothing()), true));
                     }
-                    if !self.bell.has_rung.get() && !self.read.is_behind() {
-                        self.bell.waker.replace(Some(cx.waker().clone()));
+                    if !self.read_waker.has_rung.get() && !self.read.is_behind() {
+                        self.read_waker.waker.replace(Some(cx.waker().clone()));
                         return Poll::Pending;
                     }
                     self.read.call.consistency = Consistency::Stale { max_staleness: None };
-                    if let Err(answer) = self.read(replica, pipeline) {
+                    if let Err(answer) = self.read(replica, shared_session) {
                         return Poll::Ready((answer, true));
                     }
                 }
@@ -147,8 +161,12 @@ impl BlockingStreamRead {
 
     /// Submits the read again. Returns the reply for the client as `Err` if the session's
     /// permissions have changed since the read was checked.
-    fn read(&mut self, replica: &mut Replica, pipeline: &SharedSessionState) -> Result<(), Answer> {
-        if pipeline.acl_version() != self.acl_version {
+    fn read(
+        &mut self,
+        replica: &mut Replica,
+        shared_session: &SharedSession,
+    ) -> Result<(), Answer> {
+        if shared_session.acl_version() != self.acl_version {
             return Err(Err(rights::changed()));
         }
         // Clear the wake-up flag before the read, so that any later key change causes another read.
@@ -157,9 +175,9 @@ impl BlockingStreamRead {
             BlockingReadStage::Reading,
             "a running read would miss the change"
         );
-        self.bell.has_rung.set(false);
+        self.read_waker.has_rung.set(false);
         self.stage = BlockingReadStage::Reading;
-        replica.submit(pipeline, &self.read.call.as_call());
+        replica.submit(shared_session, &self.read.call.as_call());
         Ok(())
     }
 
@@ -184,7 +202,7 @@ impl BlockingStreamRead {
     /// Ends the blocking read as if it had timed out.
     pub fn cut_short(&mut self) {
         self.is_over = true;
-        self.bell.ring();
+        self.read_waker.ring();
     }
 
     /// Unregisters the read, when nobody waits for it any more.

@@ -8,8 +8,8 @@ use quorate_consensus::NodeId;
 use super::Replica;
 use crate::commands::read::reads::ReadBatch;
 use crate::context::relay::Kind;
-use crate::context::service::{Action, Class};
-use crate::context::session::{CommandKind, CommandStartDecision, ReadSizeClass};
+use crate::context::service::{Action, CommandClass};
+use crate::context::session::{CommandKind, ReadSizeClass, StartDecision};
 use crate::encoding::entry;
 use crate::replica::role::Role;
 
@@ -19,7 +19,7 @@ impl Replica {
     pub fn advance_relay(&mut self, cx: &mut Context<'_>) -> bool {
         let Self { local: on, reads, role, .. } = self;
         let mut has_reads = reads.freshness.poll_timeout(cx);
-        if on.service.action(Class::Read) == Action::Relay {
+        if on.service.action(CommandClass::Read) == Action::Relay {
             reads.relay_unreachable(on);
         } else if on.relay.has(Kind::Read) {
             reads.put_back(ReadBatch::recalled(on));
@@ -65,13 +65,13 @@ impl Replica {
             Kind::Read => CommandKind::Read(Consistency::Linearizable, ReadSizeClass::Wide),
             Kind::Renewal => CommandKind::Write,
         };
-        let CommandStartDecision::Go(waiter) = session.enter(command) else {
+        let StartDecision::Go(reply_handle) = session.enter(command) else {
             unreachable!("the first command of a session does not wait")
         };
         let encode = |out: &mut Vec<u8>| out.extend_from_slice(part);
         match kind {
-            Kind::Read => reads.take_in(on, Consistency::Linearizable, waiter, encode),
-            Kind::Renewal => writes.push(|| on.now(), 1, waiter, encode),
+            Kind::Read => reads.take_in(on, Consistency::Linearizable, reply_handle, encode),
+            Kind::Renewal => writes.push(|| on.now(), 1, reply_handle, encode),
         }
     }
 }

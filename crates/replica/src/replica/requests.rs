@@ -5,12 +5,12 @@ use std::rc::Rc;
 use std::task::{Context, Waker};
 
 use bytes::Bytes;
-use quorate_api::acl::Roster;
+use quorate_api::acl::SharedUsers;
 use quorate_api::quota::Quotas;
 use quorate_api::settings::LiveSettings;
 use quorate_consensus::peers::ClusterId;
 use quorate_consensus::{
-    ConfigurationChange, EntryBody, Group, Index, NodeId, ProposeError, ReplicaResourceShare, Term,
+    ConfigurationChange, EntryBody, Group, Index, NodeId, ProposeError, ResourceShare, Term,
 };
 use quorate_env::Mono;
 
@@ -21,10 +21,10 @@ use crate::context::disk_state::DiskState;
 use crate::context::effects::FatalError;
 use crate::context::links::Transport;
 use crate::context::memory_share::{
-    NodeMemoryUsage, NodeUsageCounters, ReplicaFreshness, ReplicaMemoryBudget,
+    MemoryBudget, NodeMemoryUsage, NodeUsageCounters, ReplicaFreshness,
 };
 use crate::context::observer::SimulationObserver;
-use crate::context::session::{ReplyMemoryOwnership, SharedSessionState};
+use crate::context::session::{ReplyOwnership, SharedSession};
 use crate::context::timestamp::PeerClockAgreement;
 
 impl Replica {
@@ -84,7 +84,7 @@ impl Replica {
     /// The entry was not appended, for example because this node is not the leader.
     pub fn confirm_removals(&mut self) -> Result<(Index, Term), ProposeError> {
         let place = self.local.group.as_mut().ok_or(ProposeError::NotLeader)?.propose(Vec::new())?;
-        self.local.leavers.asked_again = false;
+        self.local.removal_progress.asked_again = false;
         Ok(place)
     }
 
@@ -109,7 +109,7 @@ impl Replica {
     /// In the root group: sets the members that may be removed because no shard needs them any
     /// more.
     pub fn release(&mut self, members: Vec<NodeId>) {
-        self.local.leavers.released = members;
+        self.local.removal_progress.released = members;
     }
 
     /// Sets whether this node may campaign in elections. Initially it may not.
@@ -173,21 +173,22 @@ impl Replica {
         self.tickets().send_clients_away();
     }
 
-    /// Records that the client of `pipeline` has disconnected, and ends its blocking commands.
-    pub fn session_left(&mut self, pipeline: &SharedSessionState) {
+    /// Records that the client of `shared_session` has disconnected, and ends its blocking
+    /// commands.
+    pub fn session_left(&mut self, shared_session: &SharedSession) {
         self.clients = self.clients.saturating_sub(1);
-        self.tickets().end_waits_of(pipeline, UnblockReason::Disconnected);
+        self.tickets().end_waits_of(shared_session, UnblockReason::Disconnected);
     }
 
-    /// Ends the blocking commands of the session `pipeline` as if they had timed out.
-    pub fn cut_short(&mut self, pipeline: &SharedSessionState) {
-        self.tickets().end_waits_of(pipeline, UnblockReason::TimeOut);
+    /// Ends the blocking commands of the session `shared_session` as if they had timed out.
+    pub fn cut_short(&mut self, shared_session: &SharedSession) {
+        self.tickets().end_waits_of(shared_session, UnblockReason::TimeOut);
     }
 
     /// True if a leader may pop, or may have popped, an element for a blocked command of the
-    /// session `pipeline`.
-    pub fn may_be_served(&self, pipeline: &SharedSessionState) -> bool {
-        self.blocked.may_be_served(pipeline)
+    /// session `shared_session`.
+    pub fn may_be_served(&self, shared_session: &SharedSession) -> bool {
+        self.blocked.may_be_served(shared_session)
     }
 
     /// On a leader, asks `node` to register its blocked commands. Call this when the bulk link to
@@ -218,23 +219,23 @@ impl Replica {
     }
 
     /// Creates the session state for one connection's requests, without counting it as a client.
-    pub fn open_session(&self) -> SharedSessionState {
+    pub fn open_session(&self) -> SharedSession {
         let owned = if self.keyspace().may_be_cold() {
-            ReplyMemoryOwnership::All
+            ReplyOwnership::All
         } else {
-            ReplyMemoryOwnership::Remade
+            ReplyOwnership::Remade
         };
-        SharedSessionState::weighing(self.settings.buffers.clone(), owned)
+        SharedSession::weighing(self.settings.buffers.clone(), owned)
     }
 
     /// Like [`Replica::open_session`], but counts the session as a client. The caller must call
     /// [`Replica::session_left`] when the client disconnects.
-    pub fn open_for_client(&mut self) -> SharedSessionState {
+    pub fn open_for_client(&mut self) -> SharedSession {
         self.clients += 1;
-        let pipeline = self.open_session();
-        pipeline.set_window(Rc::clone(&self.admission.window));
-        pipeline.set_job_counts(Rc::clone(&self.admission.jobs));
-        pipeline
+        let shared_session = self.open_session();
+        shared_session.set_window(Rc::clone(&self.admission.window));
+        shared_session.set_job_counts(Rc::clone(&self.admission.jobs));
+        shared_session
     }
 
     /// Changes this node's own memory limit.
@@ -256,13 +257,13 @@ impl Replica {
     pub fn share_process(&mut self, neighbours: NodeUsageCounters, is_root: bool) {
         self.staging.staged = neighbours.staged.clone();
         let (smallest_bytes, on) = (self.local.smallest_memory_bytes(), &mut self.local);
-        on.memory_share = Some(ReplicaMemoryBudget::new(neighbours, is_root, smallest_bytes));
+        on.memory_share = Some(MemoryBudget::new(neighbours, is_root, smallest_bytes));
         on.take_smallest_limit(smallest_bytes);
     }
 
     /// Sets this replica's `share` of the process-wide limits, and the log size that triggers a
     /// snapshot.
-    pub fn keep_to(&mut self, share: ReplicaResourceShare, snapshot_log_bytes: u64) {
+    pub fn keep_to(&mut self, share: ResourceShare, snapshot_log_bytes: u64) {
         let on = &mut self.local;
         (on.settings.share, on.settings.snapshot_log_bytes) = (share, snapshot_log_bytes);
         on.log.borrow_mut().keep_to(share);
@@ -276,7 +277,7 @@ impl Replica {
     pub fn set_standing(&mut self, is_catching_up: bool, is_cut_off: bool) {
         let on = &mut self.local;
         let replays = on.group().is_none_or(|group| on.applied() < group.committed_at_start());
-        let standing = match (replays, is_cut_off, is_catching_up) {
+        let freshness = match (replays, is_cut_off, is_catching_up) {
             (false, true, _) => ReplicaFreshness::CutOff,
             (false, false, false) => ReplicaFreshness::Recent,
             _ => ReplicaFreshness::Behind,
@@ -284,7 +285,7 @@ impl Replica {
         let (now, told_bytes) = (on.now(), self.eviction.told_bytes(on));
         if let Some(share) = &mut on.memory_share {
             share.told_bytes = told_bytes;
-            share.on_tick(now, standing);
+            share.on_tick(now, freshness);
         }
     }
 
@@ -297,9 +298,9 @@ impl Replica {
     }
 
     /// Records that this node's wall clock, which shows `wall_ms` at `now`, appears to be correct.
-    /// `witness` says whether other nodes' clocks confirm that.
-    pub fn found_near(&mut self, wall_ms: u64, now: Mono, witness: PeerClockAgreement) {
-        self.local.timestamp.found_near(wall_ms, now, witness);
+    /// `clock_agreement` says whether other nodes' clocks confirm that.
+    pub fn found_near(&mut self, wall_ms: u64, now: Mono, clock_agreement: PeerClockAgreement) {
+        self.local.timestamp.found_near(wall_ms, now, clock_agreement);
     }
 
     /// Requests another entry that confirms member removals. A member may have missed the last such
@@ -320,9 +321,9 @@ impl Replica {
 
     /// Call this when a client has consumed a large reply, so that its next long read or write can
     /// start.
-    pub fn memory_freed(&mut self, pipeline: &SharedSessionState) {
-        if pipeline.is_next_held_a_write() {
-            self.go_on(pipeline);
+    pub fn memory_freed(&mut self, shared_session: &SharedSession) {
+        if shared_session.is_next_held_a_write() {
+            self.go_on(shared_session);
             self.wake();
         }
         self.reads.deferred.start_long(&self.local);
@@ -385,7 +386,7 @@ impl Replica {
     }
 
     /// Returns the table of users, updated to the applied state.
-    pub fn roster(&self) -> Rc<Roster> {
+    pub fn roster(&self) -> Rc<SharedUsers> {
         self.users.roster.follow(self.keyspace().users());
         Rc::clone(&self.users.roster)
     }

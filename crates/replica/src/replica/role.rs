@@ -11,19 +11,19 @@ use std::task::Context;
 
 use bytes::Bytes;
 use quorate_api::Error;
-use quorate_consensus::planted::{self, Planted};
+use quorate_consensus::planted::{self, PlantedBug};
 use quorate_consensus::{NodeId, Term};
 use quorate_env::Mono;
 
 use crate::commands::propose::{NextEntry, Proposer};
-use crate::commands::tickets::Tickets;
+use crate::commands::tickets::BlockedCommands;
 use crate::commands::tickets::queue::BlockedCommandQueue;
-use crate::commands::write::inbound::{Inbound, LeaderQueue};
+use crate::commands::write::inbound::{FollowerBatches, LeaderQueue};
 use crate::commands::write::writes::{refuse, send_refusal, triage_inbound};
 use crate::context::effects::FatalError;
 use crate::context::local::ReplicaContext;
 use crate::context::observer::Activity;
-use crate::context::relay::Relayed;
+use crate::context::relay::RelayedCommands;
 use crate::context::service::ServiceState;
 use crate::encoding::frames::ForwardRefusal;
 use crate::replica::Replica;
@@ -41,10 +41,10 @@ pub(crate) enum Role {
 pub(crate) struct Leader {
     term: Term,
     pub(crate) next_entry: NextEntry,
-    pub(crate) inbound: Inbound,
+    pub(crate) inbound: FollowerBatches,
     /// The blocked commands of all members.
     pub(crate) blocked: BlockedCommandQueue,
-    pub(crate) relayed: Relayed,
+    pub(crate) relayed: RelayedCommands,
 }
 
 /// The state of a voter or learner that knows the leader of its term.
@@ -122,12 +122,12 @@ impl Replica {
     fn step_down(&mut self, leader: Leader) {
         let Leader { term: _, next_entry, mut inbound, mut blocked, relayed: _ } = leader;
         let Self { local: on, writes, .. } = self;
-        if planted::is(Planted::DeposedLeaderForwardsFirst)
+        if planted::is(PlantedBug::DeposedLeaderForwardsFirst)
             && let Role::Follower(follower) = &self.role
         {
             writes.forward(on, follower.leader, follower.term);
         }
-        if planted::is(Planted::LostLeadIsNotApplied) {
+        if planted::is(PlantedBug::LostLeadIsNotApplied) {
             for entry in writes.in_flight.take_unproven(|_| false).proposed {
                 on.fail_batch(entry.batch, &Error::not_applied("leadership moved to another node"));
             }
@@ -162,9 +162,9 @@ impl Replica {
 
     /// Returns the blocked commands of this node's clients, and on the leader those of all members.
     #[inline]
-    pub(crate) fn tickets(&mut self) -> Tickets<'_> {
+    pub(crate) fn tickets(&mut self) -> BlockedCommands<'_> {
         let queue = self.role.leader(&self.local).map(|leader| &mut leader.blocked);
-        Tickets { on: &mut self.local, clients: &mut self.blocked, queue }
+        BlockedCommands { on: &mut self.local, clients: &mut self.blocked, queue }
     }
 
     /// Returns the entry that this node is building as the leader.

@@ -1,12 +1,12 @@
 //! Checks the requests of an unsharded cluster for keys in several slots.
 
-use quorate_api::scope::{self, CrossSlot};
+use quorate_api::scope::{self, CrossSlotReport};
 use quorate_api::{Call, CommandId, Transaction};
 
 use super::Replica;
 use crate::commands::cross_slot::{CrossSlotHistory, example, keys_of};
 use crate::commands::scripts::code::LuaCodeRef;
-use crate::context::session::SharedSessionState;
+use crate::context::session::SharedSession;
 use crate::encoding::entry::{Part, PartDecoder};
 
 impl Replica {
@@ -16,9 +16,9 @@ impl Replica {
     }
 
     /// Summarizes the requests that a sharded cluster would reject.
-    pub fn cross_slot(&self) -> CrossSlot {
+    pub fn cross_slot(&self) -> CrossSlotReport {
         let count = self.scripts.shared.cross_slots.count();
-        let mut summary = CrossSlot { count, ..CrossSlot::default() };
+        let mut summary = CrossSlotReport { count, ..CrossSlotReport::default() };
         for kind in self.cross_slot_history().kinds() {
             summary.note(&kind.name, 0, kind.last_ms);
         }
@@ -43,40 +43,41 @@ impl Replica {
     #[inline(never)]
     pub(crate) fn judge_slots(
         &self,
-        pipeline: &SharedSessionState,
+        shared_session: &SharedSession,
         &Call { db, spec, args, .. }: &Call<'_>,
     ) {
         if LuaCodeRef::of(spec, args).is_none()
             && self.is_without_shards()
             && self.scripts.shared.cross_slots.judge(spec.id, || scope::refuses(db, spec, args))
         {
-            self.record_cross_slot(pipeline, spec.id, keys_of(spec, args));
+            self.record_cross_slot(shared_session, spec.id, keys_of(spec, args));
         }
     }
 
-    pub(crate) fn judge_slots_of(&self, pipeline: &SharedSessionState, transaction: &Transaction) {
+    pub(crate) fn judge_slots_of(&self, shared_session: &SharedSession, transaction: &Transaction) {
         let Transaction { calls, watches, .. } = transaction;
         let calls = calls.iter().map(|call| (call.db, call.spec, call.args.as_args()));
         let is_refused = || scope::refuses_together(calls.clone(), watches);
         if self.is_without_shards()
-            && self.scripts.shared.cross_slots.judge(CrossSlot::TRANSACTION, is_refused)
+            && self.scripts.shared.cross_slots.judge(CrossSlotReport::TRANSACTION, is_refused)
         {
             let keys = calls.flat_map(|(_, spec, args)| keys_of(spec, args));
             let keys = keys.chain(watches.iter().map(|watch| &*watch.key));
-            self.record_cross_slot(pipeline, CrossSlot::TRANSACTION, keys);
+            self.record_cross_slot(shared_session, CrossSlotReport::TRANSACTION, keys);
         }
     }
 
     #[cold]
     fn record_cross_slot(
         &self,
-        pipeline: &SharedSessionState,
+        shared_session: &SharedSession,
         id: CommandId,
         keys: impl Iterator<Item: AsRef<[u8]>>,
     ) {
-        let describe = || example(keys, pipeline.current_sender().as_ref().map(|it| &it.actor));
+        let describe =
+            || example(keys, shared_session.current_sender().as_ref().map(|it| &it.actor));
         let mut history = self.scripts.shared.cross_slots.history();
-        history.record(CrossSlot::name_of(id), self.env.clock.wall_ms(), describe);
+        history.record(CrossSlotReport::name_of(id), self.env.clock.wall_ms(), describe);
     }
 
     /// Records the cross-slot requests in an entry that is replayed after a restart. Only the
@@ -90,7 +91,7 @@ impl Replica {
             let calls = part.commands().iter().map(|it| (it.db, it.spec, parts.args(it)));
             let id = match &part {
                 Part::Command(one) if scope::may_refuse(one.spec) => one.spec.id,
-                Part::Transaction { .. } => CrossSlot::TRANSACTION,
+                Part::Transaction { .. } => CrossSlotReport::TRANSACTION,
                 Part::Tried { .. } => CommandId::Eval,
                 _ => continue,
             };
@@ -106,7 +107,7 @@ impl Replica {
                 let keys = calls.flat_map(|(_, spec, args)| keys_of(spec, args));
                 found
                     .history()
-                    .record_replayed(CrossSlot::name_of(id), at_ms, || example(keys, None));
+                    .record_replayed(CrossSlotReport::name_of(id), at_ms, || example(keys, None));
             }
         }
     }

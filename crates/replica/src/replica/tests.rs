@@ -20,7 +20,7 @@ use quorate_api::{Consistency, Idempotency, OwnedCall, Reply};
 use self::world::ReplicaFixture;
 use super::*;
 use crate::context::service::timeouts::Progress;
-use crate::context::session::{CommandKind, CommandStartDecision, ReadSizeClass};
+use crate::context::session::{CommandKind, ReadSizeClass, StartDecision};
 use crate::replica::follow::BlockingStreamRead;
 
 #[test]
@@ -190,12 +190,12 @@ fn a_stale_read_does_not_overtake_one_of_its_session_that_had_to_wait() {
     let session = world.clients[0].1.clone();
     // Another member has answered a read of this session from the next entry.
     let kind = CommandKind::Read(Consistency::Linearizable, ReadSizeClass::Keys);
-    let CommandStartDecision::Go(earlier) = session.enter(kind) else { panic!("it is held") };
+    let StartDecision::Go(earlier) = session.enter(kind) else { panic!("it is held") };
     earlier.answer(Ok(Reply::Nil), world.replica.machine.applied().0 + 1);
     let is_immediate = |world: &mut ReplicaFixture| {
         world.speak_as("a");
         world.command("GET k");
-        !world.replica.reads.immediate.waiters.is_empty()
+        !world.replica.reads.immediate.reply_handles.is_empty()
     };
     assert!(!is_immediate(&mut world));
     let waiting = world.replica.reads.take();
@@ -220,14 +220,14 @@ fn a_request_that_default_repeats_is_the_same_when_it_has_a_record() {
     let mut world = ReplicaFixture::new();
     world.pass_ms(1500);
     let ask = |world: &mut ReplicaFixture, acl_version| {
-        let pipeline = world.replica.open_session();
-        pipeline.act_under(acl_version);
+        let shared_session = world.replica.open_session();
+        shared_session.act_under(acl_version);
         let name = Idempotency { client: "c".into(), sequence: 1 };
         let call = OwnedCall::new(["INCR", "n"]).unwrap();
         let call = OwnedCall { idempotency: Some(name), ..call };
-        world.replica.submit(&pipeline, &call.as_call());
+        world.replica.submit(&shared_session, &call.as_call());
         world.settle();
-        pipeline.poll_answer(&mut Context::from_waker(Waker::noop()))
+        shared_session.poll_answer(&mut Context::from_waker(Waker::noop()))
     };
     assert_eq!(ask(&mut world, AclVersion::IMPLIED), Poll::Ready(Ok(Reply::Int(1))));
     let acl_version = put_default(&mut world);
@@ -238,19 +238,19 @@ fn a_request_that_default_repeats_is_the_same_when_it_has_a_record() {
 fn a_read_that_waits_is_not_repeated_under_rights_that_came_later() {
     let mut world = ReplicaFixture::new();
     world.pass_ms(1500);
-    let pipeline = world.replica.open_session();
-    pipeline.act_under(AclVersion::IMPLIED);
+    let shared_session = world.replica.open_session();
+    shared_session.act_under(AclVersion::IMPLIED);
     let call = OwnedCall::new("XREAD BLOCK 0 STREAMS s 0".split(' ')).unwrap();
     let mut follow =
-        BlockingStreamRead::begin(&mut world.replica, &pipeline, &call.as_call()).unwrap();
+        BlockingStreamRead::begin(&mut world.replica, &shared_session, &call.as_call()).unwrap();
     world.settle();
     let cx = &mut Context::from_waker(Waker::noop());
-    assert!(follow.poll(&mut world.replica, &pipeline, cx).is_pending());
+    assert!(follow.poll(&mut world.replica, &shared_session, cx).is_pending());
     let acl_version = put_default(&mut world);
-    pipeline.act_under(acl_version);
+    shared_session.act_under(acl_version);
     world.command("XADD s 1-1 a b");
     world.settle();
-    let answer = follow.poll(&mut world.replica, &pipeline, cx);
+    let answer = follow.poll(&mut world.replica, &shared_session, cx);
     assert!(matches!(answer, Poll::Ready((Err(Error::NotApplied { .. }), true))), "{answer:?}");
     follow.end(&mut world.replica);
 }

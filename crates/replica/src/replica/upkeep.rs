@@ -9,10 +9,10 @@ use quorate_consensus::peers::LinkKind;
 use quorate_consensus::{FatalLogError, Group, NodeId};
 
 use crate::commands::propose::NextEntry;
-use crate::commands::read::reads::ReceivedReadIndexRequest;
+use crate::commands::read::reads::ReadIndexWaiter;
 use crate::context::effects::{FatalError, NodeEffect};
 use crate::context::relay::Kind;
-use crate::context::service::{Action, Class, DiskFault, ServiceState};
+use crate::context::service::{Action, CommandClass, DiskFault, ServiceState};
 use crate::encoding::frames::Frame;
 use crate::replica::Replica;
 use crate::replica::role::Role;
@@ -47,7 +47,9 @@ impl Replica {
         let overdue_since = writes.on_tick(on, is_trying);
         // Writes that wait for admission share the fate of the writes that occupy the window.
         // Otherwise they would be admitted and time out only a few at a time.
-        if overdue_since.is_some() || on.service.action(Class::FreeingWrite) != Action::Execute {
+        if overdue_since.is_some()
+            || on.service.action(CommandClass::FreeingWrite) != Action::Execute
+        {
             let since = overdue_since.unwrap_or_else(|| on.now());
             self.admission.take_all().into_iter().for_each(|session| on.suspend(session, since));
         }
@@ -173,7 +175,7 @@ impl Replica {
             }
             Frame::Refused { number, why } => self.forward_refused(from, number, why),
             Frame::ReadAsk { number, lease, term } => {
-                reads.read_asked(on, ReceivedReadIndexRequest { node: from, number }, lease, term);
+                reads.read_asked(on, ReadIndexWaiter { node: from, number }, lease, term);
             }
             Frame::ReadAnswer { number, index, now_ms, term } => {
                 on.group.iter_mut().for_each(|group| group.learn_commit(index, term));

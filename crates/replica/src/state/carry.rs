@@ -3,7 +3,7 @@
 
 use quorate_api::command::Flags;
 use quorate_api::{CommandId, Reply, Watch};
-use quorate_consensus::planted::{self, Planted};
+use quorate_consensus::planted::{self, PlantedBug};
 use quorate_engine::EngineError;
 use quorate_keyspace::{Keyspace, WatchRef};
 
@@ -63,10 +63,10 @@ pub(crate) fn command(
     parts: &PartDecoder<'_>,
     command: &Command,
 ) -> Result<Reply, EngineError> {
-    if command.spec.id == CommandId::Evict && planted::is(Planted::EvictIgnoresCacheList) {
+    if command.spec.id == CommandId::Evict && planted::is(PlantedBug::EvictIgnoresCacheList) {
         return keyspace.evict_unlisted(command.db, parts.args(command));
     }
-    if command.spec.flags.has(Flags::RENAMES) && planted::is(Planted::RenameBypassesIndexes) {
+    if command.spec.flags.has(Flags::RENAMES) && planted::is(PlantedBug::RenameBypassesIndexes) {
         return keyspace.apply_unindexed(command.db, command.spec, parts.args(command));
     }
     keyspace.apply(command.db, command.spec, parts.args(command))

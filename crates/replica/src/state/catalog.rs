@@ -18,7 +18,7 @@ use quorate_keyspace::Keyspace;
 
 use crate::encoding::format;
 use crate::encoding::members::{self, ConfChangeMetadata, Members};
-use crate::encoding::presentation::{self, AdvertisedTopologySettings, PRESENTATION_FORMAT};
+use crate::encoding::presentation::{self, PRESENTATION_FORMAT, TopologySettings};
 use crate::encoding::shards::{self, GroupShardingRole, Layout, Ownership};
 use crate::encoding::split::{self, LatestShardSplit};
 use crate::encoding::taken_over::{self, ReplacedClusters};
@@ -27,17 +27,17 @@ use crate::state::error::ApplyError;
 /// A group's replicated metadata: its members, cluster format and sharding role, and the clusters
 /// that this cluster has replaced.
 #[derive(Clone, Debug)]
-pub struct ReplicatedGroupMetadata {
+pub struct Catalog {
     shards: Option<GroupShardingRole>,
     split: Option<Arc<LatestShardSplit>>,
     forked_at: Index,
     members: Members,
     format: u64,
-    presentation: Option<AdvertisedTopologySettings>,
+    presentation: Option<TopologySettings>,
     taken_over: ReplacedClusters,
 }
 
-impl ReplicatedGroupMetadata {
+impl Catalog {
     /// Reads the metadata from the system records. The defaults are no members and format 1.
     pub(crate) fn load(keyspace: &Keyspace) -> Result<Self, ApplyError> {
         let wrong = |name: &'static str| move |error| ApplyError::Record(name, error);
@@ -49,8 +49,7 @@ impl ReplicatedGroupMetadata {
         let old =
             keyspace.system_get(taken_over::RECORD)?.map(ReplacedClusters::decode).transpose();
         let forked = keyspace.system_get(split::FORKED)?.map(|it| WireReader::new(it).varint());
-        let presentation =
-            keyspace.system_get(presentation::RECORD)?.map(AdvertisedTopologySettings::decode);
+        let presentation = keyspace.system_get(presentation::RECORD)?.map(TopologySettings::decode);
         Ok(Self {
             presentation: presentation.transpose().map_err(wrong("presentation"))?,
             forked_at: Index(forked.transpose().map_err(wrong("forked"))?.unwrap_or(0)),
@@ -117,7 +116,7 @@ impl ReplicatedGroupMetadata {
     }
 
     /// Returns the settings for the topology that Redis clients see, if they have been stored.
-    pub fn presentation(&self) -> Option<AdvertisedTopologySettings> {
+    pub fn presentation(&self) -> Option<TopologySettings> {
         self.presentation
     }
 
@@ -126,7 +125,7 @@ impl ReplicatedGroupMetadata {
     pub(crate) fn store_presentation(
         &mut self,
         keyspace: &mut Keyspace,
-        presentation: AdvertisedTopologySettings,
+        presentation: TopologySettings,
     ) -> Result<(), EngineError> {
         self.raise_format(keyspace, PRESENTATION_FORMAT)?;
         let stored = self.presentation.get_or_insert(presentation);

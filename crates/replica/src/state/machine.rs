@@ -8,26 +8,26 @@ use bytes::Bytes;
 use quorate_api::command::Flags;
 use quorate_api::shards::{Ownership, ShardMap};
 use quorate_api::{Answer, CommandId, Error, Reply};
-use quorate_consensus::planted::{self, Planted};
+use quorate_consensus::planted::{self, PlantedBug};
 use quorate_consensus::{
     CommittedEntry, ConfigurationChange, EntryBody, Index, MemberChange, MembershipConfig, NodeId,
     Term,
 };
 use quorate_engine::{Background, Engine, EngineError};
-use quorate_keyspace::{Budget, Flush, Keyspace, Moment, Read, blocked_on};
+use quorate_keyspace::{Budget, EntryStamp, Flush, Keyspace, Read, blocked_on};
 
-use crate::encoding::entry::{Command, ExpiryCleanupLimits, Part, PartDecoder};
+use crate::encoding::entry::{CleanupLimits, Command, Part, PartDecoder};
 use crate::encoding::format::CARRIED_FORMAT;
 use crate::encoding::members::{self, ConfChangeMetadata, Members};
-use crate::encoding::presentation::AdvertisedTopologySettings;
+use crate::encoding::presentation::TopologySettings;
 use crate::encoding::shards::{GroupShardingRole, Layout};
 use crate::encoding::split::{ShardSplitPhase, SplitConfChange};
 use crate::encoding::taken_over::ReplacedClusters;
 use crate::state::carry;
-use crate::state::catalog::ReplicatedGroupMetadata;
+use crate::state::catalog::Catalog;
 use crate::state::error::ApplyError;
 use crate::state::outcome::outcome_of;
-use crate::state::placed::{BatchInterleavedReads, InterleavedReadCursor, InterleavedReadView};
+use crate::state::placed::{BatchReads, InterleavedReadView, ReadCursor};
 use crate::state::rights;
 
 /// Identifies the session that receives the reply to one request of an entry.
@@ -85,7 +85,7 @@ pub struct ClusterState {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct PartlyAppliedEntry {
     records_before: u64,
-    housekeep: Option<ExpiryCleanupLimits>,
+    housekeep: Option<CleanupLimits>,
 }
 
 /// A callback that receives the replies of an entry, in order.
@@ -100,7 +100,7 @@ const CHECKPOINT_ENTRIES: u64 = 64;
 #[derive(Debug)]
 pub struct StateMachine {
     keyspace: Keyspace,
-    catalog: ReplicatedGroupMetadata,
+    catalog: Catalog,
     configuration: MembershipConfig,
     applied_term: Term,
     spans: Vec<quorate_api::Span>,
@@ -136,7 +136,7 @@ impl StateMachine {
     /// Creates a state machine from a keyspace, such as one restored from a snapshot.
     pub fn of(keyspace: Keyspace) -> Result<Self, ApplyError> {
         let mut machine = Self {
-            catalog: ReplicatedGroupMetadata::load(&keyspace)?,
+            catalog: Catalog::load(&keyspace)?,
             keyspace,
             configuration: MembershipConfig::default(),
             applied_term: Term(0),
@@ -189,7 +189,7 @@ impl StateMachine {
         &mut self.keyspace
     }
 
-    pub(crate) fn keyspace_and_catalog(&mut self) -> (&mut Keyspace, &ReplicatedGroupMetadata) {
+    pub(crate) fn keyspace_and_catalog(&mut self) -> (&mut Keyspace, &Catalog) {
         (&mut self.keyspace, &self.catalog)
     }
 
@@ -210,7 +210,7 @@ impl StateMachine {
     }
 
     /// The members and the format of the cluster, as of this state.
-    pub fn catalog(&self) -> &ReplicatedGroupMetadata {
+    pub fn catalog(&self) -> &Catalog {
         &self.catalog
     }
 
@@ -262,9 +262,9 @@ impl StateMachine {
         initial_members: &[(NodeId, members::Member)],
         format: u64,
         shards: Option<GroupShardingRole>,
-        presentation: Option<AdvertisedTopologySettings>,
+        presentation: Option<TopologySettings>,
     ) -> Result<(), ApplyError> {
-        self.keyspace.begin(Moment { index: 1, timestamp_ms: 0, seed: 0 });
+        self.keyspace.begin(EntryStamp { index: 1, timestamp_ms: 0, seed: 0 });
         self.catalog.bootstrap(&mut self.keyspace, initial_members)?;
         let voters = initial_members.iter().map(|(node, _)| *node).collect();
         self.set_configuration(MembershipConfig { voters, ..MembershipConfig::default() })?;
@@ -348,7 +348,7 @@ impl StateMachine {
     /// `term`.
     pub fn fork_entry(&self, term: Term) -> Option<CommittedEntry> {
         let ShardSplitPhase::Made { at, .. } = self.catalog.split()?.stage else { return None };
-        let at = if planted::is(Planted::ForkOneEntryLate) { at.next() } else { at };
+        let at = if planted::is(PlantedBug::ForkOneEntryLate) { at.next() } else { at };
         let steps = self.catalog.members().forking().map(|(node, _)| MemberChange::Fork(node));
         let change = ConfigurationChange {
             steps: steps.collect(),
@@ -364,7 +364,7 @@ impl StateMachine {
 
     /// Begins a write at `index` that is not a log entry, for a recovery or a restore.
     fn begin_beyond(&mut self, index: Index) {
-        self.keyspace.begin_beyond(Moment { index: index.0, timestamp_ms: 0, seed: 0 });
+        self.keyspace.begin_beyond(EntryStamp { index: index.0, timestamp_ms: 0, seed: 0 });
     }
 
     fn set_configuration(&mut self, configuration: MembershipConfig) -> Result<(), EngineError> {
@@ -391,7 +391,7 @@ impl StateMachine {
     pub(crate) fn apply(
         &mut self,
         entry: &CommittedEntry,
-        placed: &[BatchInterleavedReads],
+        placed: &[BatchReads],
         answers: ReplySink<'_>,
     ) -> Result<(), ApplyError> {
         let mut open =
@@ -418,7 +418,7 @@ impl StateMachine {
     pub(crate) fn try_parts(
         &mut self,
         (entry, bytes): (&CommittedEntry, &Bytes),
-        placed: &[BatchInterleavedReads],
+        placed: &[BatchReads],
         answers: ReplySink<'_>,
     ) -> Result<Option<PartlyAppliedEntry>, ApplyError> {
         if !self.keyspace.set_savepoint() {
@@ -443,7 +443,7 @@ impl StateMachine {
         entry: &CommittedEntry,
         open: PartlyAppliedEntry,
     ) -> Result<(), ApplyError> {
-        if let Some(ExpiryCleanupLimits { expire_max, clear_max, indexing }) = open.housekeep {
+        if let Some(CleanupLimits { expire_max, clear_max, indexing }) = open.housekeep {
             self.more_to_clean = self.keyspace.housekeep(expire_max, clear_max)?.more;
             self.keyspace.update_indexes(indexing)?;
             self.more_to_clean |=
@@ -464,7 +464,7 @@ impl StateMachine {
     }
 
     fn begin(&mut self, entry: &CommittedEntry, timestamp_ms: u64, seed: u64) {
-        self.keyspace.begin(Moment { index: entry.index.0, timestamp_ms, seed });
+        self.keyspace.begin(EntryStamp { index: entry.index.0, timestamp_ms, seed });
     }
 
     /// Applies the client requests of an entry. Returns the limits of the entry's housekeeping, if
@@ -473,13 +473,13 @@ impl StateMachine {
         &mut self,
         entry: &CommittedEntry,
         bytes: &Bytes,
-        placed: &[BatchInterleavedReads],
+        placed: &[BatchReads],
         answers: ReplySink<'_>,
-    ) -> Result<Option<ExpiryCleanupLimits>, ApplyError> {
+    ) -> Result<Option<CleanupLimits>, ApplyError> {
         let spans = std::mem::take(&mut self.spans);
         let (timestamp_ms, seed, mut parts) = PartDecoder::of_entry(bytes, spans)?;
         self.begin(entry, timestamp_ms, seed);
-        let mut reads = InterleavedReadCursor::new(placed);
+        let mut reads = ReadCursor::new(placed);
         // The reply destinations of the next request, and of the pipelined reads that precede it.
         let (mut owner, mut reader) = (ReplyDestination::Proposer, ReplyDestination::Proposer);
         let mut owned = 0;
@@ -553,7 +553,8 @@ impl StateMachine {
 
     #[inline]
     fn check(&self, parts: &PartDecoder<'_>, part: &Part) -> Result<(), Error> {
-        if planted::is(Planted::MisroutedWriteApplied) || planted::is(Planted::NoCheckAtApply) {
+        if planted::is(PlantedBug::MisroutedWriteApplied) || planted::is(PlantedBug::NoCheckAtApply)
+        {
             return Ok(());
         }
         rights::check(&self.keyspace, &self.catalog, parts, part)
@@ -623,7 +624,7 @@ impl StateMachine {
     /// Answers the pipelined reads that must execute before the entry's next write.
     fn look(
         &self,
-        reads: &mut InterleavedReadCursor<'_>,
+        reads: &mut ReadCursor<'_>,
         owner: ReplyDestination,
         answers: ReplySink<'_>,
     ) -> Result<(), ApplyError> {

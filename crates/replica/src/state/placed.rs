@@ -27,7 +27,7 @@ use std::slice::Iter;
 use std::sync::Arc;
 
 use quorate_api::Args;
-use quorate_keyspace::{Frozen, Keyspace, leaves_keys_known};
+use quorate_keyspace::{FrozenView, Keyspace, leaves_keys_known};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use crate::encoding::entry::{
@@ -37,7 +37,7 @@ use crate::state::machine::ReplyDestination;
 
 /// The position of a read in its batch.
 #[derive(Clone, Copy, Debug)]
-struct ReadPositionInBatch {
+struct ReadPosition {
     /// How many writes of the batch precede the read.
     writes: usize,
     needs: InterleavedReadNeeds,
@@ -57,7 +57,7 @@ pub(crate) enum InterleavedReadNeeds {
 /// A view of the state at the position of a pipelined read that accesses many keys.
 #[derive(Debug)]
 pub(crate) struct InterleavedReadView {
-    pub(crate) view: Frozen,
+    pub(crate) view: FrozenView,
     /// The encoded read command.
     pub(crate) part: Vec<u8>,
 }
@@ -66,7 +66,7 @@ pub(crate) struct InterleavedReadView {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct InterleavedReads {
     parts: Vec<u8>,
-    places: Vec<ReadPositionInBatch>,
+    places: Vec<ReadPosition>,
     /// The cost class of the most expensive read.
     pub(crate) cost: ApplyDurationClass,
     args: usize,
@@ -78,7 +78,7 @@ impl InterleavedReads {
         self.parts.extend_from_slice(part);
         let work = WorkEstimate::of_parts(part);
         (self.cost, self.args) = (self.cost.max(work.cost), self.args + work.args);
-        self.places.push(ReadPositionInBatch { writes, needs });
+        self.places.push(ReadPosition { writes, needs });
     }
 
     pub(crate) fn len(&self) -> usize {
@@ -116,23 +116,23 @@ impl InterleavedReads {
 
 /// The pipelined reads of a batch, with the reply destination that identifies the batch within its
 /// log entry.
-pub(crate) type BatchInterleavedReads = (ReplyDestination, Arc<InterleavedReads>);
+pub(crate) type BatchReads = (ReplyDestination, Arc<InterleavedReads>);
 
 /// Iterates over the reads that are pipelined between an entry's writes, while the entry is
 /// applied.
-pub(crate) struct InterleavedReadCursor<'a> {
-    all: &'a [BatchInterleavedReads],
+pub(crate) struct ReadCursor<'a> {
+    all: &'a [BatchReads],
     /// The remaining pipelined reads of the batch whose writes are being applied.
-    current: Option<(Peekable<Iter<'a, ReadPositionInBatch>>, PartDecoder<'a>)>,
+    current: Option<(Peekable<Iter<'a, ReadPosition>>, PartDecoder<'a>)>,
     /// The encoded read that `next` last returned, if that read needs a view of the state.
     wide: Option<&'a [u8]>,
     /// How many writes of the current batch are applied.
     writes: usize,
 }
 
-impl<'a> InterleavedReadCursor<'a> {
+impl<'a> ReadCursor<'a> {
     /// Creates a cursor positioned before the first write of an entry.
-    pub(crate) fn new(all: &'a [BatchInterleavedReads]) -> Self {
+    pub(crate) fn new(all: &'a [BatchReads]) -> Self {
         let mut visit = Self { all, current: None, wide: None, writes: 0 };
         visit.enter(ReplyDestination::Proposer);
         visit
@@ -153,7 +153,7 @@ impl<'a> InterleavedReadCursor<'a> {
     }
 
     /// Returns the next read that must execute before the next write is applied.
-    /// [`InterleavedReadCursor::parts`] finds its arguments until the next call.
+    /// [`ReadCursor::parts`] finds its arguments until the next call.
     pub(crate) fn next(&mut self) -> Result<Option<Part>, EntryDecodeError> {
         let Some((places, parts)) = &mut self.current else { return Ok(None) };
         let Some(place) = places.next_if(|place| place.writes <= self.writes) else {

@@ -3,20 +3,20 @@
 //! commands whose permissions or shard have changed since.
 
 use quorate_api::Error;
-use quorate_api::scope::{FullScope, Need, Scope, reaches_keys};
+use quorate_api::scope::{DataAccess, FullScope, Scope, reaches_keys};
 use quorate_api::shards::ShardId;
-use quorate_consensus::planted::{self, Planted};
+use quorate_consensus::planted::{self, PlantedBug};
 use quorate_keyspace::Keyspace;
 
 use crate::encoding::entry::{Command, Part, PartDecoder};
-use crate::state::catalog::ReplicatedGroupMetadata;
+use crate::state::catalog::Catalog;
 
 /// Rejects a request if its user's permissions have changed since they were checked (no user has
 /// that ACL version any more), or if the request needs data that this group does not own.
 #[inline]
 pub(crate) fn check(
     keyspace: &Keyspace,
-    catalog: &ReplicatedGroupMetadata,
+    catalog: &Catalog,
     parts: &PartDecoder<'_>,
     part: &Part,
 ) -> Result<(), Error> {
@@ -29,7 +29,7 @@ pub(crate) fn check(
 /// Performs only the ownership test of [`check`].
 #[inline]
 pub(crate) fn check_ownership(
-    catalog: &ReplicatedGroupMetadata,
+    catalog: &Catalog,
     parts: &PartDecoder<'_>,
     part: &Part,
 ) -> Result<(), Error> {
@@ -45,7 +45,7 @@ pub(crate) fn check_ownership(
 ///
 /// The answer is false for a request with an idempotency key, which may have a stored reply, and
 /// for a request to a whole shard, which a replica also rejects while it lags behind the router.
-pub(crate) fn has_moved(catalog: &ReplicatedGroupMetadata, encoded: &[u8]) -> bool {
+pub(crate) fn has_moved(catalog: &Catalog, encoded: &[u8]) -> bool {
     let mut parts = PartDecoder::bare(encoded, Vec::new());
     let Ok(Some(part @ (Part::Command(_) | Part::Transaction { .. }))) = parts.next() else {
         return false;
@@ -59,12 +59,12 @@ pub(crate) fn has_moved(catalog: &ReplicatedGroupMetadata, encoded: &[u8]) -> bo
 /// yet or issued the request itself.
 #[inline(never)]
 fn check_without_scope(
-    catalog: &ReplicatedGroupMetadata,
+    catalog: &Catalog,
     parts: &PartDecoder<'_>,
     part: &Part,
 ) -> Result<(), Error> {
-    let uses_keys = |it: &Command| match Need::of(it.db, it.spec, parts.args(it)) {
-        Ok(need) => need != Need::One(Scope::Root),
+    let uses_keys = |it: &Command| match DataAccess::of(it.db, it.spec, parts.args(it)) {
+        Ok(need) => need != DataAccess::One(Scope::Root),
         Err(_) => reaches_keys(it.spec),
     };
     // The entry omits a script's reads, so assume that every script uses keys. The leader assumes
@@ -80,9 +80,9 @@ fn check_without_scope(
 /// Checks that this group owns the slots or other data that a request needs. Fails with an `Error`
 /// instead of an error reply, because a reply would be cached in the idempotency table.
 #[inline(never)]
-fn check_scope(catalog: &ReplicatedGroupMetadata, full: FullScope) -> Result<(), Error> {
+fn check_scope(catalog: &Catalog, full: FullScope) -> Result<(), Error> {
     let FullScope { scope, namespace, mut version } = full;
-    if planted::is(Planted::OldVersionAccepted) {
+    if planted::is(PlantedBug::OldVersionAccepted) {
         version = catalog.ownership().map_or(0, |owner| owner.version);
     }
     let is_owned = match (scope, catalog.ownership()) {

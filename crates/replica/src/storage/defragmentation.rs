@@ -6,7 +6,7 @@ use std::time::Duration;
 use quorate_env::Mono;
 
 use crate::context::local::ReplicaContext;
-use crate::context::memory_share::ReplicaMemoryBudget;
+use crate::context::memory_share::MemoryBudget;
 
 /// The number of bytes that defragmentation copies in one tick.
 const STEP_BYTES: usize = 1024 * 1024;
@@ -21,7 +21,7 @@ const PAUSE_MIN: Duration = Duration::from_secs(1);
 const PAUSE_MAX: Duration = Duration::from_secs(60);
 
 #[derive(Default)]
-pub(crate) struct DefragmentationScheduler {
+pub(crate) struct DefragScheduler {
     /// The key at which the current defragmentation pass resumes.
     next: Option<Vec<u8>>,
     look_at: Mono,
@@ -30,7 +30,7 @@ pub(crate) struct DefragmentationScheduler {
     pub(crate) besides_bytes: Option<u64>,
 }
 
-impl DefragmentationScheduler {
+impl DefragScheduler {
     pub(crate) fn on_tick(&mut self, on: &mut ReplicaContext) {
         let now = on.now();
         if let Some(from) = self.next.take() {
@@ -39,8 +39,7 @@ impl DefragmentationScheduler {
         } else if now >= self.look_at && !on.keyspace().may_be_cold() {
             self.look_at = now + PAUSE_MIN;
             if let Some(usage) = on.env.tasks.usage() {
-                let others_bytes =
-                    on.memory_share.as_ref().map_or(0, ReplicaMemoryBudget::others_memory);
+                let others_bytes = on.memory_share.as_ref().map_or(0, MemoryBudget::others_memory);
                 let engine_bytes = on.keyspace().engine().stats().memory_bytes + others_bytes;
                 self.judge(usage.resident_bytes, engine_bytes, on.machine_memory_bytes());
             }
@@ -70,7 +69,7 @@ mod tests {
     #[test]
     fn passes_begin_when_the_waste_has_grown_and_become_rare_if_it_stays() {
         const MIB: u64 = 1024 * 1024;
-        let mut part = DefragmentationScheduler::default();
+        let mut part = DefragScheduler::default();
         let mut pause_after = |resident: u64, engine: u64| {
             part.judge(resident * MIB, engine * MIB, 800 * MIB);
             part.next.take().map(|_| part.pause.as_secs())
@@ -86,8 +85,7 @@ mod tests {
 
     #[test]
     fn waste_that_the_first_look_finds_after_a_restart_counts() {
-        let mut part =
-            DefragmentationScheduler { besides_bytes: Some(10 << 20), ..Default::default() };
+        let mut part = DefragScheduler { besides_bytes: Some(10 << 20), ..Default::default() };
         part.judge(230 << 20, 128 << 20, 128 << 20);
         assert!(part.next.is_some());
     }

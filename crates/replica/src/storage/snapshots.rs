@@ -19,13 +19,13 @@ use quorate_consensus::{CommittedEntry, EntryBody, Index, SnapshotMetadata};
 use quorate_engine::Engine;
 
 use self::file::write;
-use self::source::{SnapshotSource, StreamingSnapshotEncoder};
+use self::source::{SnapshotSource, StreamingEncoder};
 use crate::commands::apply::queue::ApplyQueue;
-use crate::context::disk_share::StateDiskRequirements;
+use crate::context::disk_share::StateDiskSpace;
 use crate::context::effects::FatalError;
 use crate::context::local::ReplicaContext;
-use crate::storage::snapshots::flushes::EngineFlushScheduler;
-use crate::storage::snapshots::making::SnapshotFileMaker;
+use crate::storage::snapshots::flushes::FlushScheduler;
+use crate::storage::snapshots::making::SnapshotBuilder;
 use crate::storage::snapshots::sending::SnapshotSender;
 
 pub use self::file::{RestoredState, SnapshotLoader, note_of, place_of, read, read_telling};
@@ -37,8 +37,8 @@ const REPLAY_BYTES_PER_RECORD: u64 = 8;
 
 /// How the state is persisted: in snapshot files, or by the engine's flushes. Fixed at startup.
 pub(crate) enum PersistenceMode {
-    Files(SnapshotFileMaker),
-    Engine(EngineFlushScheduler),
+    Files(SnapshotBuilder),
+    Engine(FlushScheduler),
 }
 
 impl PersistenceMode {
@@ -46,15 +46,15 @@ impl PersistenceMode {
     /// file in `store`.
     pub(crate) fn new(engine: &dyn Engine, store: SnapshotStore, bytes: u64) -> Self {
         if !engine.is_durable() {
-            return Self::Files(SnapshotFileMaker::new(store, bytes));
+            return Self::Files(SnapshotBuilder::new(store, bytes));
         }
-        let mut flushes = EngineFlushScheduler::default();
+        let mut flushes = FlushScheduler::default();
         flushes.durable = Index(engine.durable_applied());
         Self::Engine(flushes)
     }
 
     /// Returns the maker of snapshot files, or `None` if the engine persists its own state.
-    pub(crate) fn files(&mut self) -> Option<&mut SnapshotFileMaker> {
+    pub(crate) fn files(&mut self) -> Option<&mut SnapshotBuilder> {
         if let Self::Files(files) = self { Some(files) } else { None }
     }
 
@@ -110,8 +110,8 @@ impl PersistenceMode {
 
     pub(crate) fn divide_volume(&self, on: &mut ReplicaContext) {
         on.divide_volume(|stats, volume, log_min| match self {
-            Self::Files(files) => StateDiskRequirements::in_files(stats, files.bytes, log_min),
-            Self::Engine(_) => StateDiskRequirements::in_engine(stats, volume, log_min),
+            Self::Files(files) => StateDiskSpace::in_files(stats, files.bytes, log_min),
+            Self::Engine(_) => StateDiskSpace::in_engine(stats, volume, log_min),
         });
     }
 
@@ -158,7 +158,7 @@ impl PersistenceMode {
                 mark.index
             ));
         };
-        let encoder = StreamingSnapshotEncoder::new(on.id, on.keyspace(), &present);
+        let encoder = StreamingEncoder::new(on.id, on.keyspace(), &present);
         Ok((SnapshotSource::View(Box::new(encoder)), present))
     }
 }

@@ -8,8 +8,8 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use quorate_api::acl::{self, DEFAULT_USER, Known, Rules, User};
-use quorate_api::audit::{Outcome, Record, Subject};
+use quorate_api::acl::{self, DEFAULT_USER, Rules, StoredUser, User};
+use quorate_api::audit::{Category, Outcome, Record};
 use quorate_api::command::{self, CATEGORIES, Categories, subcommand};
 use quorate_api::{Answer, Args, CommandId, Error, OwnedArgs, Reply};
 
@@ -37,8 +37,8 @@ struct NamedAclUser {
     user: User,
 }
 
-impl From<&Arc<Known>> for NamedAclUser {
-    fn from(known: &Arc<Known>) -> Self {
+impl From<&Arc<StoredUser>> for NamedAclUser {
+    fn from(known: &Arc<StoredUser>) -> Self {
         Self { name: known.name.clone(), user: known.user.clone() }
     }
 }
@@ -151,7 +151,7 @@ impl Session {
         let name = command::spec(CommandId::AclDelete).name.as_bytes();
         let words = OwnedArgs::new([name].into_iter().chain(args.iter_from(2)));
         let record = || {
-            Record::new(Subject::Users, "acl|deluser")
+            Record::new(Category::Users, "acl|deluser")
                 .on(args.iter_from(2))
                 .by(self.profile.actor())
         };

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_api::api::Administering;
+use quorate_api::api::AdminFuture;
 use quorate_api::{AdminRequest, Args, CommandId, Reply};
 
 use crate::blocked::StallReason;
@@ -191,7 +191,7 @@ impl Session {
 
     /// Asks the leader how many replicas have this connection's writes right now. Within EXEC, WAIT
     /// does not block, as in Redis.
-    pub(crate) fn count_replicas(&self) -> Administering {
+    pub(crate) fn count_replicas(&self) -> AdminFuture {
         let index = self.node.seen_index();
         self.server.api().administer(AdminRequest::Wait { index, replicas: 0, timeout_ms: 0 })
     }

@@ -1,6 +1,6 @@
 //! Implements the AUTH command, and delays a failing login until the node has caught up.
 
-use quorate_api::acl::{DEFAULT_USER, LOGIN_WAIT_MAX, Proof, catch_up_for_login};
+use quorate_api::acl::{Credentials, DEFAULT_USER, LOGIN_WAIT_MAX, catch_up_for_login};
 use quorate_api::{Args, CommandId as Id, Reply, Spec};
 
 use super::hello;
@@ -65,7 +65,7 @@ impl Session {
             // The node may not have loaded this user yet, and clients give up after WRONGPASS.
             return if self.server.is_loading() { error::loading() } else { error::wrong_pass() };
         };
-        self.log_in(caller.into(), Proof::password(password));
+        self.log_in(caller.into(), Credentials::password(password));
         Reply::Ok
     }
 }

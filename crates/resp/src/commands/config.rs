@@ -1,7 +1,7 @@
 //! Implements CONFIG, which reads and changes both per-node and cluster-wide settings.
 
 use bytes::Bytes;
-use quorate_api::audit::{OpenRecord, Outcome, Record, Subject};
+use quorate_api::audit::{Category, OpenRecord, Outcome, Record};
 use quorate_api::settings::{ALL, find_by_redis_name};
 use quorate_api::status::Role;
 use quorate_api::{Args, CommandId, EvictionSettings, KeyEvents, OwnedArgs, Reply, Spec, command};
@@ -135,7 +135,7 @@ impl Session {
     fn begin_record(&self, pairs: &[NameValuePair]) -> Result<OpenRecord, Reply> {
         let record = self.server.audit.begin(|| {
             let changes = pairs.iter().map(|(name, value)| format!("{name}={value}"));
-            Record::new(Subject::Settings, "config|set")
+            Record::new(Category::Settings, "config|set")
                 .on(pairs.iter().map(|(name, _)| name))
                 .with(changes.collect::<Vec<_>>().join(" "))
                 .by(self.profile.actor())

@@ -14,7 +14,7 @@ mod shards;
 use quorate_api::alarm::{Alarm, AlarmKind};
 use quorate_api::backup::BackupStatus;
 use quorate_api::counters::Category;
-use quorate_api::figures::{Figure, Value, seconds};
+use quorate_api::figures::{Metric, Value, seconds};
 use quorate_api::{Args, Reply, Status};
 use quorate_env::Usage;
 
@@ -571,7 +571,7 @@ fn members(lines: &mut InfoLines, status: &Status) {
 fn metrics(facts: &InfoData<'_>, lines: &mut InfoLines) {
     let shows_users =
         DiagnosticsViewPermissions::of(&facts.session.access).has(SensitiveDataCategory::Users);
-    for Figure { name, samples, of_shards, .. } in facts.session.server.api().figures().all() {
+    for Metric { name, samples, of_shards, .. } in facts.session.server.api().figures().all() {
         for (at, (labels, value)) in samples.iter().chain(of_shards).enumerate() {
             if !shows_users && labels.iter().any(|(label, _)| *label == "user") {
                 continue;

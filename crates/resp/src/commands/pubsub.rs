@@ -3,7 +3,7 @@
 use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
-use quorate_api::channels::{Channels, Inquiry, NoChannels, Telling, Told};
+use quorate_api::channels::{Channels, NoChannels, PubSubQuery, PubSubReply, ReplyFuture};
 use quorate_api::limits::OUTPUT_BYTES_MAX;
 use quorate_api::{
     Answer, Args, CommandId as Id, ErrorCode, Message, Reply, ReplyError, Spec, Topic, TopicCounts,
@@ -22,7 +22,7 @@ use crate::transaction::ExecReplyMerger;
 use crate::words::{is, shown};
 
 /// The pending replies to a transaction's pub/sub commands, with their positions in EXEC's reply.
-pub(crate) type PendingPubSubReplies = Vec<(usize, Telling)>;
+pub(crate) type PendingPubSubReplies = Vec<(usize, ReplyFuture)>;
 
 /// The estimated size of a subscription confirmation, excluding the channel name.
 const CONFIRMATION_BYTES: usize = 64;
@@ -136,10 +136,10 @@ impl Session {
         self.replies.hold_message(of, message, self.muted);
     }
 
-    fn say(&mut self, message: Message) -> Told {
+    fn say(&mut self, message: Message) -> PubSubReply {
         if !self.access.may_reach(&message.topic.name) {
             let text = "No permissions to access a channel";
-            return Told::Now(Ok(Reply::error(ErrorCode::NoPerm, text)));
+            return PubSubReply::Now(Ok(Reply::error(ErrorCode::NoPerm, text)));
         }
         let size_in_copies = message.payload.len() / BYTES_PER_COPY;
         let told = self.server.channels().send(message);
@@ -150,9 +150,11 @@ impl Session {
             self.server.let_go_if_cut_off(&self.profile);
         }
         let copies = match &told {
-            Told::Now(Ok(Reply::Int(receivers))) => usize::try_from(*receivers).unwrap_or_default(),
-            Told::Now(_) => 0,
-            Told::Later(_) => TURN_COPIES_MAX,
+            PubSubReply::Now(Ok(Reply::Int(receivers))) => {
+                usize::try_from(*receivers).unwrap_or_default()
+            }
+            PubSubReply::Now(_) => 0,
+            PubSubReply::Later(_) => TURN_COPIES_MAX,
         };
         if copies > 0 {
             self.copies = self.copies.saturating_add(copies).saturating_add(size_in_copies);
@@ -162,11 +164,11 @@ impl Session {
 
     /// Replies to the current command with the result of a pub/sub operation, which may be
     /// deferred.
-    fn tell(&mut self, of: CommandStatsIndex, told: Told) {
+    fn tell(&mut self, of: CommandStatsIndex, told: PubSubReply) {
         match told {
-            Told::Now(Ok(reply)) => self.reply(reply),
-            Told::Now(failure) => self.answer(&failure),
-            Told::Later(telling) => self.replies.await_told((telling, of, self.muted)),
+            PubSubReply::Now(Ok(reply)) => self.reply(reply),
+            PubSubReply::Now(failure) => self.answer(&failure),
+            PubSubReply::Later(telling) => self.replies.await_told((telling, of, self.muted)),
         }
     }
 
@@ -175,8 +177,8 @@ impl Session {
     pub(crate) fn poll_channels(&mut self, cx: &mut Context<'_>) -> Poll<()> {
         let (answer, of, muted) = match self.replies.take_message() {
             Some((of, message, muted)) => match self.say(message) {
-                Told::Now(answer) => (answer, of, muted),
-                Told::Later(telling) => {
+                PubSubReply::Now(answer) => (answer, of, muted),
+                PubSubReply::Later(telling) => {
                     self.replies.await_told_first((telling, of, muted));
                     return Poll::Ready(());
                 }
@@ -195,7 +197,7 @@ impl Session {
     /// Executes PUBSUB. The caller has validated the subcommand and the argument count.
     pub(crate) fn pubsub(&mut self, of: CommandStatsIndex, args: Args<'_>) {
         let told = self.inquire(args);
-        if matches!(told, Told::Later(_)) {
+        if matches!(told, PubSubReply::Later(_)) {
             // Order matters: block later commands, because PUBSUB's reply must not include the
             // subscriptions that they create.
             self.blocked = StallReason::Answers;
@@ -203,12 +205,12 @@ impl Session {
         self.tell(of, told);
     }
 
-    fn inquire(&self, args: Args<'_>) -> Told {
-        match Inquiry::of(args) {
-            Some(inquiry) if self.counts_at_the_master() => NoChannels.inquire(inquiry),
-            Some(inquiry) => self.hide_key_names(self.server.channels().inquire(inquiry)),
-            None if is(args.at(1), "HELP") => Told::Now(Ok(help::help("PUBSUB"))),
-            None => Told::Now(Ok(Reply::err(format!(
+    fn inquire(&self, args: Args<'_>) -> PubSubReply {
+        match PubSubQuery::of(args) {
+            Some(pubsub_query) if self.counts_at_the_master() => NoChannels.inquire(pubsub_query),
+            Some(pubsub_query) => self.hide_key_names(self.server.channels().inquire(pubsub_query)),
+            None if is(args.at(1), "HELP") => PubSubReply::Now(Ok(help::help("PUBSUB"))),
+            None => PubSubReply::Now(Ok(Reply::err(format!(
                 "unknown subcommand or wrong number of arguments for '{}'. Try PUBSUB HELP.",
                 shown(args.at(1))
             )))),
@@ -216,12 +218,14 @@ impl Session {
     }
 
     /// Removes the notification channels of unreadable keys from a reply of PUBSUB.
-    fn hide_key_names(&self, told: Told) -> Told {
+    fn hide_key_names(&self, told: PubSubReply) -> PubSubReply {
         let Some(keys) = self.access.readable_keys() else { return told };
         let filter = move |answer: Answer| answer.map(|reply| keys.filter(Id::Pubsub, reply));
         match told {
-            Told::Now(answer) => Told::Now(filter(answer)),
-            Told::Later(telling) => Told::Later(Box::pin(async move { filter(telling.await) })),
+            PubSubReply::Now(answer) => PubSubReply::Now(filter(answer)),
+            PubSubReply::Later(telling) => {
+                PubSubReply::Later(Box::pin(async move { filter(telling.await) }))
+            }
         }
     }
 
@@ -244,8 +248,8 @@ impl Session {
                 _ => return local(self, spec, args),
             };
             match told {
-                Told::Now(answer) => within_transaction(answer),
-                Told::Later(telling) => {
+                PubSubReply::Now(answer) => within_transaction(answer),
+                PubSubReply::Later(telling) => {
                     missing.push((at, telling));
                     Reply::Nil
                 }

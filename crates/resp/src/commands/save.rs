@@ -12,8 +12,8 @@ use std::rc::Rc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use quorate_api::audit::{Outcome, Record, Subject};
-use quorate_api::backup::{Backing, Backup, Export, Target};
+use quorate_api::audit::{Category, Outcome, Record};
+use quorate_api::backup::{Backup, BackupFuture, ExportOptions, Target};
 use quorate_api::command::{Family, Flags};
 use quorate_api::{Args, CommandId, Consistency, Reply, Spec, Status};
 use quorate_env::{Clock, Mono};
@@ -153,7 +153,7 @@ pub(crate) struct Saver {
 
 impl Saver {
     /// Stores the export, and returns the log index of its state.
-    async fn store(&self, export: Backing) -> Result<u64, String> {
+    async fn store(&self, export: BackupFuture) -> Result<u64, String> {
         let backup = export.await.map_err(|error| error.to_string())?;
         let (index, is_append_only) = (backup.index, self.status.get().is_append_only);
         (self.store)(backup, is_append_only).await?;
@@ -271,7 +271,7 @@ impl PerThreadServer {
     ) -> impl Future<Output = Result<u64, String>> + use<> {
         saver.status.set(SaveStatus { is_running: true, ..saver.status.get() });
         let counts = ChangeCounts::of(&self.api().status());
-        let options = Export { target: saver.target, ..Export::default() };
+        let options = ExportOptions { target: saver.target, ..ExportOptions::default() };
         let export = self.api().export(options, consistency);
         let env = self.env.clone();
         async move {
@@ -317,7 +317,7 @@ impl Session {
     }
 
     fn save(&mut self, spec: &Spec, saver: Rc<Saver>) {
-        let record = || Record::new(Subject::Backup, "save").by(self.profile.actor());
+        let record = || Record::new(Category::Backup, "save").by(self.profile.actor());
         let record = match self.server.audit.begin(record) {
             Ok(record) => record,
             Err(error) => return self.answer(&Err(error)),

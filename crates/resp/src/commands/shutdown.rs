@@ -8,7 +8,7 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use quorate_api::audit::{Outcome, Record, Subject};
+use quorate_api::audit::{Category, Outcome, Record};
 use quorate_api::{Args, Consistency, Reply};
 
 use super::save::Saver;
@@ -103,7 +103,7 @@ impl Session {
             Ok(options) => options,
             Err(reply) => return self.reply(reply),
         };
-        let record = || Record::new(Subject::Start, "shutdown").by(self.profile.actor());
+        let record = || Record::new(Category::Start, "shutdown").by(self.profile.actor());
         let record = match self.server.audit.begin(record) {
             Ok(record) => record,
             Err(error) => return self.answer(&Err(error)),

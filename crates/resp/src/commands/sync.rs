@@ -5,7 +5,7 @@ pub(crate) mod state;
 
 use std::task::{Context, Poll, ready};
 
-use quorate_api::audit::{Outcome, Record, Subject};
+use quorate_api::audit::{Category, Outcome, Record};
 use quorate_api::backup::Target;
 use quorate_api::limits::UNREAD_BYTES_FREE;
 use quorate_api::{Args, Consistency, Reply};
@@ -89,7 +89,7 @@ impl Session {
             self.reply(Reply::err(NO_REPLICAS));
             return DispatchResult::Done;
         }
-        let record = || Record::new(Subject::Backup, "export").by(self.profile.actor());
+        let record = || Record::new(Category::Backup, "export").by(self.profile.actor());
         match self.server.audit.begin(record) {
             Err(error) => self.answer(&Err(error)),
             Ok(record) => {

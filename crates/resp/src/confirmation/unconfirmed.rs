@@ -1,13 +1,13 @@
 //! Holds a login that has not been confirmed yet, and the state of its read barrier.
 
 use quorate_api::Error;
-use quorate_api::acl::Proof;
-use quorate_api::api::CatchingUp;
+use quorate_api::acl::Credentials;
+use quorate_api::api::AclSyncFuture;
 use quorate_env::Mono;
 
 /// A login that the node has checked only against its local ACL users, which may be stale.
 pub(crate) struct UnconfirmedLogin {
-    pub(super) proof: Proof,
+    pub(super) proof: Credentials,
     /// When the client logged in.
     pub(super) since: Mono,
     pub(super) barrier: ReadBarrierState,
@@ -17,7 +17,7 @@ pub(super) enum ReadBarrierState {
     /// The read barrier starts later in this poll of the connection, so that pipelined logins share
     /// one barrier.
     Wanted,
-    Running(CatchingUp),
+    Running(AclSyncFuture),
     /// The read barrier has failed, and all commands in this poll of the connection that need it
     /// receive the error. Otherwise each pipelined command would wait for a barrier of its own.
     Failed(Error),

@@ -3,7 +3,7 @@
 
 use bytes::Bytes;
 use quorate_api::acl::{Denied, MissingPermission};
-use quorate_api::audit::{Actor, Outcome, Record, Subject};
+use quorate_api::audit::{Actor, Category, Outcome, Record};
 use quorate_api::reply::ReplyClass;
 use quorate_api::{Args, CommandId, Error, ReplyError, Spec, command};
 
@@ -18,7 +18,7 @@ impl Session {
         self.server.audit.note(Outcome::Failed, || {
             let actor =
                 Actor { user: self.server.users().existing_name(user), ..self.profile.actor() };
-            Record::new(Subject::Login, "password").by(actor)
+            Record::new(Category::Login, "password").by(actor)
         });
     }
 
@@ -78,7 +78,7 @@ impl Session {
     fn note_index_denial(&self) {
         self.note_denial(DenialReason::Key, self.context(), b"search index", &self.access.name());
         self.server.audit.note(Outcome::Failed, || {
-            Record::new(Subject::Denial, "search")
+            Record::new(Category::Denial, "search")
                 .with(DenialReason::Key.word())
                 .by(self.profile.actor())
         });
@@ -96,7 +96,7 @@ impl Session {
         let object = name.as_deref().unwrap_or_default().as_bytes();
         self.note_denial(reason, "lua", object, &self.access.name());
         self.server.audit.note(Outcome::Failed, || {
-            Record::new(Subject::Denial, "script")
+            Record::new(Category::Denial, "script")
                 .on(name)
                 .with(reason.word())
                 .by(self.profile.actor())
@@ -111,7 +111,7 @@ impl Session {
         let id = flushes.into_iter().find(|id| of.is_some_and(|of| of.is(*id)));
         if let (Some(id), Error::Unknown { .. }) = (id, failure) {
             let action = command::spec(id).name.to_ascii_lowercase();
-            let record = || Record::new(Subject::Flush, action).by(self.profile.actor());
+            let record = || Record::new(Category::Flush, action).by(self.profile.actor());
             self.server.audit.note(Outcome::Unknown, record);
         }
     }

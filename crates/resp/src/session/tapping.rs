@@ -1,6 +1,6 @@
 //! Reports a connection's requests to the observers of [traffic](quorate_api::traffic).
 
-use quorate_api::traffic::{BlockedGuard, Observed, Origin};
+use quorate_api::traffic::{BlockedGuard, ObservedAccess, Origin};
 use quorate_api::{Args, Call, Consistency, OwnedCall, Spec, Transaction};
 
 use super::Session;
@@ -33,14 +33,14 @@ impl Session {
     pub(crate) fn tap_command(&self, spec: &'static Spec, args: Args<'_>) {
         let consistency = Consistency::Configured;
         let call = Call { spec, db: self.db, args, consistency, idempotency: None };
-        self.with_origin(|origin| self.server.tap.report(Observed::Command(origin, call)));
+        self.with_origin(|origin| self.server.tap.report(ObservedAccess::Command(origin, call)));
     }
 
     /// Reports a transaction that is about to be submitted to the traffic observers.
     #[cold]
     pub(crate) fn tap_transaction(&self, transaction: &Transaction) {
         let tap = &self.server.tap;
-        self.with_origin(|origin| tap.report(Observed::Transaction(origin, transaction)));
+        self.with_origin(|origin| tap.report(ObservedAccess::Transaction(origin, transaction)));
     }
 
     /// Registers the connection's multi-key blocking command, if any, for traffic observers once

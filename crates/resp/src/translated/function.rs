@@ -1,7 +1,7 @@
 //! Translates each FUNCTION subcommand into a separate node command. For FUNCTION KILL, see
 //! [`crate::commands::admin`].
 
-use quorate_api::functions::{self, Policy, Running};
+use quorate_api::functions::{self, RestorePolicy, RunningFunction};
 use quorate_api::limits::{ARGS_MAX, LIBRARIES_BYTES_MAX};
 use quorate_api::{Args, CommandId, OwnedArgs, Reply, command};
 use quorate_rdb::{Cause, libraries};
@@ -39,7 +39,7 @@ pub(crate) fn repeatable(translation: RewrittenCommand) -> RewrittenCommand {
     let args = translation.args.as_args();
     match translation.spec.id {
         id @ (CommandId::FunctionLoad | CommandId::FunctionRestore)
-            if args.at(1) == Policy::Append.word() =>
+            if args.at(1) == RestorePolicy::Append.word() =>
         {
             ask(id, &Vec::from_iter([functions::REPEAT].into_iter().chain(args.iter_from(2))))
         }
@@ -62,7 +62,7 @@ fn load(args: Args<'_>) -> Result<RewrittenCommand, Reply> {
     if let Some(unknown) = options.find(|option| !is(option, "REPLACE")) {
         return Err(Reply::err(format!("Unknown option given: {}", shown(unknown))));
     }
-    let policy = if args.len() > 3 { Policy::Replace } else { Policy::Append };
+    let policy = if args.len() > 3 { RestorePolicy::Replace } else { RestorePolicy::Append };
     Ok(ask(CommandId::FunctionLoad, &[policy.word(), args.at(args.len() - 1)]))
 }
 
@@ -96,9 +96,14 @@ fn restore(args: Args<'_>) -> Result<RewrittenCommand, Reply> {
     if args.len() > 4 {
         return Err(too_many_arguments(args));
     }
-    let policy = args.get(3).map_or(Some(Policy::Append), Policy::from_word).ok_or_else(|| {
-        Reply::err("Wrong restore policy given, value should be either FLUSH, APPEND or REPLACE.")
-    })?;
+    let policy = args
+        .get(3)
+        .map_or(Some(RestorePolicy::Append), RestorePolicy::from_word)
+        .ok_or_else(|| {
+            Reply::err(
+                "Wrong restore policy given, value should be either FLUSH, APPEND or REPLACE.",
+            )
+        })?;
     let codes = libraries::read(args.at(2)).map_err(|error| match error.cause {
         Cause::Checksum => Reply::err("DUMP payload version or checksum are wrong"),
         Cause::UnknownType(_) => Reply::err("given type is not a function"),
@@ -125,7 +130,10 @@ pub(super) fn dumped(reply: Reply) -> Reply {
 }
 
 /// Translates FUNCTION STATS. `running` is the function that the node is executing, if any.
-pub(crate) fn stats(mut running: Option<Running>, shows_arguments: bool) -> RewrittenCommand {
+pub(crate) fn stats(
+    mut running: Option<RunningFunction>,
+    shows_arguments: bool,
+) -> RewrittenCommand {
     // Redact everything after FCALL and the function's name: these are another client's keys and
     // values.
     if let Some(running) = running.as_mut().filter(|it| !shows_arguments && it.command.len() > 2) {
@@ -136,9 +144,9 @@ pub(crate) fn stats(mut running: Option<Running>, shows_arguments: bool) -> Rewr
 }
 
 /// Builds the reply to FUNCTION STATS from the node's `counts` of libraries and functions.
-pub(super) fn stated(running: Option<&Running>, counts: Reply) -> Reply {
+pub(super) fn stated(running: Option<&RunningFunction>, counts: Reply) -> Reply {
     let field = |name: &'static str, value| (Reply::Bulk(name.into()), value);
-    let running = running.map_or(Reply::Nil, |Running { name, command, duration }| {
+    let running = running.map_or(Reply::Nil, |RunningFunction { name, command, duration }| {
         Reply::Map(vec![
             field("name", Reply::Bulk(name.clone())),
             field("command", Reply::Array(command.iter().cloned().map(Reply::Bulk).collect())),

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use quorate_api::acl::{AclVersion, DEFAULT_USER, Known, User, Users};
+use quorate_api::acl::{AclVersion, DEFAULT_USER, StoredUser, User, Users};
 use quorate_api::limits::{
     COMMAND_BYTES_MAX, OUTPUT_BYTES_PAUSE, PIPELINE_COMMANDS_MAX, REFUSED_BYTES_MAX,
     UNREAD_BYTES_EASY, UNREAD_BYTES_MAX, UNREAD_PAUSE_MS_MAX, UNREAD_STALL_MS_MAX, VALUE_BYTES_MAX,
@@ -120,7 +120,7 @@ fn an_unlocked_node_lets_default_do_everything_also_when_it_learns_of_its_users_
             user.set(rule.as_bytes()).unwrap();
         }
         let name = Bytes::from_static(DEFAULT_USER);
-        users.put(Known { name, user, born: 100, acl_version: AclVersion(100), changed: 100 });
+        users.put(StoredUser { name, user, born: 100, acl_version: AclVersion(100), changed: 100 });
         // The node now learns of the ACL change, which after a restart may be the last entry that
         // it loads from the log.
         world.fake.roster.follow(&Arc::new(users));

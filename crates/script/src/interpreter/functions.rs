@@ -19,11 +19,11 @@ use quorate_api::{Reply, ReplyError};
 
 use super::{CachedScript, RunError, START_STEPS, Session, Vm, is_no_memory};
 use crate::bounds;
-use crate::bytecode::{self, Findings};
+use crate::bytecode::{self, Analysis};
 use crate::cache::Cache;
 use crate::failure;
-use crate::host::{Halt, Host};
-use crate::library::{self, Registered};
+use crate::host::{Host, StopReason};
+use crate::library::{self, Registrations};
 use crate::meter::{AbortReason, limited};
 use crate::sandbox::DIGEST_STEPS;
 use crate::sha1_hex;
@@ -36,19 +36,19 @@ const LOAD_STEPS_MAX: usize = 500_000_000;
 const BYTECODE_STEPS: usize = 2;
 
 /// A compiled library, outside of any VM.
-struct Compiled {
+struct CompiledLibrary {
     bytecode: Vec<u8>,
-    findings: Findings,
+    findings: Analysis,
 }
 
 /// The compiled libraries that the VMs of a node share, keyed by the SHA-1 of their code. A large
 /// library takes too long to compile on the event loop, so a worker thread compiles it for the
 /// loop.
 #[derive(Clone, Default)]
-pub struct CompiledLibraries(Arc<Mutex<Cache<Arc<Compiled>>>>);
+pub struct CompiledLibraries(Arc<Mutex<Cache<Arc<CompiledLibrary>>>>);
 
 impl CompiledLibraries {
-    fn lock(&self) -> MutexGuard<'_, Cache<Arc<Compiled>>> {
+    fn lock(&self) -> MutexGuard<'_, Cache<Arc<CompiledLibrary>>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -78,7 +78,7 @@ impl<H: Host> Session<'_, H> {
         code: &Bytes,
         compiled: &CompiledLibraries,
         host: H,
-    ) -> (Result<Result<Library, ReplyError>, Halt>, H) {
+    ) -> (Result<Result<Library, ReplyError>, StopReason>, H) {
         self.interpreter.vm.run.begin(host.seed());
         self.hosted(&[], host, |vm, call| vm.load(code, compiled, call))
     }
@@ -88,11 +88,11 @@ impl<H: Host> Session<'_, H> {
     pub fn call(
         &mut self,
         callee: Callee<'_>,
-        code: impl FnOnce() -> Result<Bytes, Halt>,
+        code: impl FnOnce() -> Result<Bytes, StopReason>,
         keys: impl IntoIterator<Item: AsRef<[u8]>>,
         args: impl IntoIterator<Item: AsRef<[u8]>>,
         host: H,
-    ) -> (Result<Reply, Halt>, H) {
+    ) -> (Result<Reply, StopReason>, H) {
         self.interpreter.vm.run.begin(host.seed());
         let (ran, host) = self.hosted(&[], host, |vm, call| {
             let callbacks = vm.callbacks(callee, code, call)?;
@@ -133,7 +133,7 @@ impl Vm {
     /// `LOAD_STEPS_MAX`.
     fn definitions(&self, chunk: &Function, call: &Function) -> Result<Vec<Definition>, RunError> {
         let meter = &self.run.meter;
-        self.run.registered.replace(Some(Registered::default()));
+        self.run.registered.replace(Some(Registrations::default()));
         meter.steps_left.set(Some(LOAD_STEPS_MAX));
         let ran = self.run_top_level(chunk, call);
         meter.steps_left.set(None);
@@ -149,7 +149,7 @@ impl Vm {
     fn callbacks(
         &mut self,
         callee: Callee<'_>,
-        code: impl FnOnce() -> Result<Bytes, Halt>,
+        code: impl FnOnce() -> Result<Bytes, StopReason>,
         call: &Function,
     ) -> Result<Table, RunError> {
         let (lua, meter) = (&self.lua, &self.run.meter);
@@ -189,8 +189,8 @@ impl Vm {
         &self,
         sha: &[u8],
         shared: &CompiledLibraries,
-        code: impl FnOnce() -> Result<Bytes, Halt>,
-    ) -> Result<Arc<Compiled>, RunError> {
+        code: impl FnOnce() -> Result<Bytes, StopReason>,
+    ) -> Result<Arc<CompiledLibrary>, RunError> {
         if let Some(compiled) = shared.lock().get(sha) {
             return Ok(Arc::clone(compiled));
         }
@@ -204,12 +204,12 @@ impl Vm {
         meter.charge(lua, BYTECODE_STEPS * most)?;
         let bytecode = chunk.dump(false);
         let (findings, bytes) = (bytecode::examine(&bytecode), bytecode.capacity());
-        let compiled = Arc::new(Compiled { bytecode, findings });
+        let compiled = Arc::new(CompiledLibrary { bytecode, findings });
         shared.lock().insert(sha, Arc::clone(&compiled), bytes);
         Ok(compiled)
     }
 
-    fn chunk(&self, compiled: &Compiled) -> mlua::Result<Function> {
+    fn chunk(&self, compiled: &CompiledLibrary) -> mlua::Result<Function> {
         let (lua, meter) = (&self.lua, &self.run.meter);
         meter.charge(lua, BYTECODE_STEPS * compiled.bytecode.len())?;
         // Lua does not verify bytecode. This bytecode is safe, because Lua's own compiler made it

@@ -4,14 +4,14 @@ use mlua::{Lua, LuaString, Table, Value};
 
 use super::settings::{DEPTH_MAX, Settings};
 use super::{Cjson, null};
-use crate::failure::Raised;
+use crate::failure::RaisedError;
 use crate::meter::VALUE_STEPS;
 use crate::number::leading;
-use crate::run::Run;
+use crate::run::RunState;
 
 pub(super) fn decode(lua: &Lua, cjson: &Cjson, text: &[u8]) -> mlua::Result<Value> {
     if let [0, _, ..] | [_, 0, ..] = text {
-        return Err(Raised::text(lua, "JSON parser does not support UTF-16 or UTF-32"));
+        return Err(RaisedError::text(lua, "JSON parser does not support UTF-16 or UTF-32"));
     }
     cjson.run.meter.charge(lua, 2 * text.len())?;
     let mut parser = Parser { lua, run: &cjson.run, settings: cjson.settings.get(), text, at: 0 };
@@ -60,7 +60,7 @@ impl Token {
 
 struct Parser<'a> {
     lua: &'a Lua,
-    run: &'a Run,
+    run: &'a RunState,
     settings: Settings,
     text: &'a [u8],
     at: usize,
@@ -70,7 +70,7 @@ impl<'a> Parser<'a> {
     fn unexpected(&self, expected: &str, (found, place): &(Token, usize)) -> mlua::Error {
         let place = place + 1;
         let text = format!("Expected {expected} but found {} at character {place}", found.name());
-        Raised::text(self.lua, text)
+        RaisedError::text(self.lua, text)
     }
 
     fn rest(&self) -> &'a [u8] {
@@ -244,7 +244,7 @@ impl<'a> Parser<'a> {
         }
         let at = self.at;
         let text = format!("Found too many nested data structures ({depth}) at character {at}");
-        Err(Raised::text(self.lua, text))
+        Err(RaisedError::text(self.lua, text))
     }
 
     /// Parses an object key and the colon after it.

@@ -4,11 +4,11 @@ use mlua::{Function, Lua, Table, Value};
 use quorate_api::limits::ENTRY_BYTES_MAX;
 
 use super::Cjson;
-use super::settings::{DEPTH_MAX, Invalid, Settings};
-use crate::failure::Raised;
+use super::settings::{DEPTH_MAX, InvalidNumbers, Settings};
+use crate::failure::RaisedError;
 use crate::meter::{TABLE_STEPS, VALUE_STEPS};
 use crate::number::general;
-use crate::run::Run;
+use crate::run::RunState;
 
 /// An upper bound for a quoted number or an escape sequence, including the punctuation around it.
 const TOKEN_BYTES_MAX: usize = 64;
@@ -16,19 +16,20 @@ const TOKEN_BYTES_MAX: usize = 64;
 const FRACTION_STEPS: usize = 500;
 
 pub(super) fn encode(lua: &Lua, cjson: &Cjson, value: &Value) -> mlua::Result<Vec<u8>> {
-    let mut text = Text { lua, run: &cjson.run, settings: cjson.settings.get(), out: Vec::new() };
+    let mut text =
+        Encoder { lua, run: &cjson.run, settings: cjson.settings.get(), out: Vec::new() };
     text.whole(&cjson.next, value.clone())?;
     Ok(text.out)
 }
 
-struct Text<'a> {
+struct Encoder<'a> {
     lua: &'a Lua,
-    run: &'a Run,
+    run: &'a RunState,
     settings: Settings,
     out: Vec<u8>,
 }
 
-impl Text<'_> {
+impl Encoder<'_> {
     /// Makes space for `bytes`, and a token after them.
     fn reserve(&mut self, bytes: usize) -> mlua::Result<()> {
         self.run.meter.reserve(self.lua, &mut self.out, bytes + TOKEN_BYTES_MAX)
@@ -40,7 +41,7 @@ impl Text<'_> {
             Value::LightUserData(_) => "userdata",
             other => other.type_name(),
         };
-        Raised::text(self.lua, format!("Cannot serialise {kind}: {why}"))
+        RaisedError::text(self.lua, format!("Cannot serialise {kind}: {why}"))
     }
 
     /// Encodes `value`. Enclosing arrays and objects are kept on the heap, so that deep nesting
@@ -50,7 +51,7 @@ impl Text<'_> {
         loop {
             // Small tables that contain each other repeatedly can make a huge text.
             if self.out.len() > ENTRY_BYTES_MAX {
-                return Err(Raised::text(self.lua, "Cannot serialise, the text is too large"));
+                return Err(RaisedError::text(self.lua, "Cannot serialise, the text is too large"));
             }
             self.reserve(0)?;
             match value {
@@ -73,7 +74,7 @@ impl Text<'_> {
     fn open(&mut self, table: Table, depth: usize) -> mlua::Result<OpenTable> {
         let depth_max = self.settings.encode_depth_max.min(DEPTH_MAX);
         if depth > usize::try_from(depth_max).unwrap_or(usize::MAX) {
-            return Err(Raised::text(
+            return Err(RaisedError::text(
                 self.lua,
                 format!("Cannot serialise, excessive nesting ({depth})"),
             ));
@@ -190,11 +191,11 @@ impl Text<'_> {
         };
         self.run.meter.charge(self.lua, FRACTION_STEPS)?;
         let text = match self.settings.encode_invalid {
-            Invalid::Refused if !number.is_finite() => {
+            InvalidNumbers::Refused if !number.is_finite() => {
                 return Err(self.refuse(value, "must not be NaN or Inf"));
             }
-            Invalid::Null if !number.is_finite() => "null".to_owned(),
-            Invalid::Written if number.is_nan() => "nan".to_owned(),
+            InvalidNumbers::Null if !number.is_finite() => "null".to_owned(),
+            InvalidNumbers::Written if number.is_nan() => "nan".to_owned(),
             _ => general(number, usize::try_from(self.settings.precision).unwrap_or(14)),
         };
         self.out.extend_from_slice(text.as_bytes());
@@ -217,7 +218,10 @@ impl Text<'_> {
             if sparse_convert {
                 return Ok(None);
             }
-            return Err(Raised::text(self.lua, "Cannot serialise table: excessively sparse array"));
+            return Err(RaisedError::text(
+                self.lua,
+                "Cannot serialise table: excessively sparse array",
+            ));
         }
         Ok(Some(last))
     }

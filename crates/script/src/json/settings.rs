@@ -13,13 +13,13 @@ pub(crate) struct Settings {
     pub(super) encode_depth_max: u32,
     pub(super) decode_depth_max: u32,
     pub(super) precision: u32,
-    pub(super) encode_invalid: Invalid,
+    pub(super) encode_invalid: InvalidNumbers,
     pub(super) decode_invalid: bool,
 }
 
 /// How to treat numbers that JSON can't represent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Invalid {
+pub(super) enum InvalidNumbers {
     Refused,
     Written,
     Null,
@@ -34,7 +34,7 @@ impl Default for Settings {
             encode_depth_max: DEPTH_MAX,
             decode_depth_max: DEPTH_MAX,
             precision: 14,
-            encode_invalid: Invalid::Refused,
+            encode_invalid: InvalidNumbers::Refused,
             decode_invalid: true,
         }
     }

@@ -4,14 +4,14 @@
 use bytes::Bytes;
 use quorate_api::functions::{Library, too_large};
 use quorate_api::{Reply, ReplyError};
-use quorate_script::{Callee, CompiledLibraries, Halt, Interpreter, Limits, QUESTION_STEPS};
+use quorate_script::{Callee, CompiledLibraries, Interpreter, Limits, QUESTION_STEPS, StopReason};
 
-use crate::support::{Keys, show};
+use crate::support::{MockHost, show};
 
 struct Node {
     lua: Interpreter,
     compiled: CompiledLibraries,
-    keys: Keys,
+    keys: MockHost,
 }
 
 impl Node {
@@ -20,7 +20,7 @@ impl Node {
         Self { lua: Interpreter::new(Limits::default()), compiled, keys }
     }
 
-    fn try_load(&mut self, text: &str) -> Result<Result<Library, ReplyError>, Halt> {
+    fn try_load(&mut self, text: &str) -> Result<Result<Library, ReplyError>, StopReason> {
         let code = Bytes::from(format!("#!lua name=lib\n{text}"));
         self.lua.session(|lua| lua.load(&code, &self.compiled, &mut self.keys).0)
     }
@@ -30,9 +30,9 @@ impl Node {
     }
 
     /// Calls the function `f`. Fetching the library's code fails as if the code were only on disk.
-    fn try_call(&mut self, library: &Library) -> Result<Reply, Halt> {
+    fn try_call(&mut self, library: &Library) -> Result<Reply, StopReason> {
         let callee = Callee { name: b"f", sha: &library.sha, compiled: &self.compiled };
-        let code = || Err(Halt::Cold);
+        let code = || Err(StopReason::Cold);
         self.lua.session(|lua| lua.call(callee, code, ["key"], ["arg"], &mut self.keys).0)
     }
 
@@ -90,10 +90,11 @@ fn a_vm_needs_the_code_only_if_no_other_has_compiled_it() {
     let library = node.load("redis.register_function('f', function() return 1 end)");
     assert_eq!(Node { compiled: node.compiled, ..Node::new() }.call(&library), "1");
     let mut restarted = Node::new();
-    assert_eq!(restarted.try_call(&library), Err(Halt::Cold));
+    assert_eq!(restarted.try_call(&library), Err(StopReason::Cold));
     let callee = Callee { name: b"f", sha: &library.sha, compiled: &restarted.compiled };
     let code = || Ok(library.code.clone());
-    let (ran, _) = restarted.lua.session(|lua| lua.call(callee, code, [""], [""], Keys::default()));
+    let (ran, _) =
+        restarted.lua.session(|lua| lua.call(callee, code, [""], [""], MockHost::default()));
     assert_eq!(ran, Ok(Reply::Int(1)));
 }
 
@@ -111,7 +112,7 @@ fn a_top_level_that_never_ends_is_ended_and_leaves_the_vm_as_it_was() {
     for (patience, padding) in (0..3).flat_map(|patience| (0..25).map(move |n| (patience, n))) {
         node.keys.patience = Some(patience);
         let text = format!("{} {ENDLESS}", "do local n = 1 end ".repeat(padding));
-        assert_eq!(node.try_load(&text), Err(Halt::TooLong));
+        assert_eq!(node.try_load(&text), Err(StopReason::TooLong));
         node.keys.patience = None;
         assert_eq!(node.call(&library), "\"table\"");
     }

@@ -9,7 +9,7 @@ use quorate_api::Reply;
 use quorate_script::{Callee, CompiledLibraries, Interpreter, Limits};
 
 use crate::redis;
-use crate::support::{Keys, show};
+use crate::support::{MockHost, show};
 
 struct Case {
     script: String,
@@ -41,8 +41,12 @@ fn check(name: &str) {
     let mut machine = Interpreter::new(Limits::default());
     let mut redis = redis::start();
     for Case { script, reply, only_here } in cases(name) {
-        let here =
-            machine.run(script.as_bytes(), &["key".into()], &["arg".into()], &mut Keys::default());
+        let here = machine.run(
+            script.as_bytes(),
+            &["key".into()],
+            &["arg".into()],
+            &mut MockHost::default(),
+        );
         assert_eq!(show(&here.unwrap()), reply, "here:\n{script}");
         if let Some(redis) = redis.as_mut().filter(|_| !only_here) {
             let there = redis.ask(&["EVAL", &script, "1", "key", "arg"]);
@@ -61,13 +65,14 @@ fn libraries_register_and_fail_as_in_redis() {
     for Case { script, reply, only_here } in cases("functions") {
         let text = format!("#!lua name=lib\n{script}");
         let code = Bytes::from(text.clone());
-        let here = machine.session(|lua| match lua.load(&code, &compiled, Keys::default()).0? {
-            Ok(library) => {
-                let callee = Callee { name: b"f", sha: &library.sha, compiled: &compiled };
-                lua.call(callee, || Ok(library.code), ["key"], ["arg"], Keys::default()).0
-            }
-            Err(error) => Ok(Reply::Error(error)),
-        });
+        let here =
+            machine.session(|lua| match lua.load(&code, &compiled, MockHost::default()).0? {
+                Ok(library) => {
+                    let callee = Callee { name: b"f", sha: &library.sha, compiled: &compiled };
+                    lua.call(callee, || Ok(library.code), ["key"], ["arg"], MockHost::default()).0
+                }
+                Err(error) => Ok(Reply::Error(error)),
+            });
         assert_eq!(show(&here.unwrap()), reply, "here:\n{script}");
         if let Some(redis) = redis.as_mut().filter(|_| !only_here) {
             let there = match redis.ask(&["FUNCTION", "LOAD", "REPLACE", &text]) {

@@ -1,13 +1,13 @@
 //! Tests that a script can neither crash the process nor catch a halt that the `Host` requests.
 
 use quorate_api::Reply;
-use quorate_script::{Halt, Interpreter, Limits, LogLevel};
+use quorate_script::{Interpreter, Limits, LogLevel, StopReason};
 
-use crate::support::{Keys, show};
+use crate::support::{MockHost, show};
 
-fn run(machine: &mut Interpreter, script: &str, host: &mut Keys) -> Result<String, Halt> {
+fn run(machine: &mut Interpreter, script: &str, host: &mut MockHost) -> Result<String, StopReason> {
     match machine.run(script.as_bytes(), &[], &[], host) {
-        Err(Halt::Exceeded(error)) => Ok(format!("stopped: {}", show(&Reply::Error(error)))),
+        Err(StopReason::Exceeded(error)) => Ok(format!("stopped: {}", show(&Reply::Error(error)))),
         ran => ran.map(|reply| show(&reply)),
     }
 }
@@ -24,15 +24,15 @@ const CATCHING: [&str; 4] = [
 fn a_script_cannot_catch_a_halt_from_the_host() {
     let mut machine = Interpreter::new(Limits::default());
     for catching in CATCHING {
-        for (command, halt) in [("kill", Halt::Killed), ("cold", Halt::Cold)] {
+        for (command, halt) in [("kill", StopReason::Killed), ("cold", StopReason::Cold)] {
             let act = format!("function() redis.call('{command}') end");
             let script = catching.replace("ACT", &act);
-            assert_eq!(run(&mut machine, &script, &mut Keys::default()), Err(halt), "{script}");
+            assert_eq!(run(&mut machine, &script, &mut MockHost::default()), Err(halt), "{script}");
             let quietly = script.replace("redis.call", "redis.pcall");
-            assert!(run(&mut machine, &quietly, &mut Keys::default()).is_err(), "{quietly}");
+            assert!(run(&mut machine, &quietly, &mut MockHost::default()).is_err(), "{quietly}");
         }
     }
-    assert_eq!(run(&mut machine, "return 2", &mut Keys::default()), Ok("2".to_owned()));
+    assert_eq!(run(&mut machine, "return 2", &mut MockHost::default()), Ok("2".to_owned()));
 }
 
 #[test]
@@ -53,8 +53,8 @@ fn an_endless_script_is_halted() {
         for endless in loops {
             let script =
                 format!("local wrap = coroutine.wrap; {}", catching.replace("ACT", endless));
-            let mut host = Keys { patience: Some(10), ..Keys::default() };
-            assert_eq!(run(&mut machine, &script, &mut host), Err(Halt::TooLong), "{script}");
+            let mut host = MockHost { patience: Some(10), ..MockHost::default() };
+            assert_eq!(run(&mut machine, &script, &mut host), Err(StopReason::TooLong), "{script}");
         }
     }
 }
@@ -81,12 +81,12 @@ fn a_script_that_loops_at_the_stack_limit_is_ended() {
         format!("local function f(n) {endless} f(n - 1) end pcall(f, {depth}) while true do end")
     }));
     for script in scripts {
-        let mut host = Keys { patience: Some(5000), ..Keys::default() };
+        let mut host = MockHost { patience: Some(5000), ..MockHost::default() };
         match run(&mut machine, &script, &mut host) {
             Ok(said) => assert!(said.contains("stack overflow"), "{script}: {said}"),
-            Err(halt) => assert_eq!(halt, Halt::TooLong, "{script}"),
+            Err(halt) => assert_eq!(halt, StopReason::TooLong, "{script}"),
         }
-        assert_eq!(run(&mut machine, "return 2", &mut Keys::default()), Ok("2".to_owned()));
+        assert_eq!(run(&mut machine, "return 2", &mut MockHost::default()), Ok("2".to_owned()));
     }
 }
 
@@ -136,16 +136,16 @@ fn the_host_is_asked_in_proportion_to_the_work() {
         format!("local n = 0 {}", "n = n + 1 ".repeat(60_000)),
     ] {
         let mut machine = Interpreter::new(Limits::default());
-        let mut host = Keys { patience: Some(250), ..Keys::default() };
+        let mut host = MockHost { patience: Some(250), ..MockHost::default() };
         let ran = run(&mut machine, &script, &mut host);
-        assert_eq!(ran, Err(Halt::TooLong), "asked {} times: {script:.200}", host.asked);
+        assert_eq!(ran, Err(StopReason::TooLong), "asked {} times: {script:.200}", host.asked);
     }
 }
 
 #[test]
 fn short_scripts_rarely_ask_the_host_but_their_work_adds_up() {
     let mut machine = Interpreter::new(Limits::default());
-    let mut host = Keys::default();
+    let mut host = MockHost::default();
     for _ in 0..1000 {
         run(&mut machine, "return {redis.call('get', 'text'), redis.call('ping')}", &mut host)
             .unwrap();
@@ -156,10 +156,10 @@ fn short_scripts_rarely_ask_the_host_but_their_work_adds_up() {
 #[test]
 fn compiling_alone_can_be_halted() {
     let body = "n = n + 1 ".repeat(60_000);
-    let host = Keys { patience: Some(100), ..Keys::default() };
+    let host = MockHost { patience: Some(100), ..MockHost::default() };
     let mut machine = Interpreter::new(Limits::default());
     let compiled = machine.session(|session| session.compile(body.as_bytes(), host).0);
-    assert_eq!(compiled, Err(Halt::TooLong));
+    assert_eq!(compiled, Err(StopReason::TooLong));
     assert_eq!(machine.check(body.as_bytes()), Ok(()));
 }
 
@@ -167,7 +167,7 @@ fn compiling_alone_can_be_halted() {
 fn random_numbers_follow_from_the_seed_of_the_host() {
     let mut machine = Interpreter::new(Limits::default());
     let mut draw = |seed| {
-        let mut host = Keys { seed, ..Keys::default() };
+        let mut host = MockHost { seed, ..MockHost::default() };
         run(&mut machine, "return math.random(1000)", &mut host).unwrap()
     };
     assert_eq!(draw(7), draw(7));
@@ -183,8 +183,8 @@ fn a_pattern_that_never_ends_is_ended() {
         "return string.gsub(string.rep('a', 10000), '.*.*.*.*b', '')",
         "for _ in string.gmatch(string.rep('a', 10000), 'a-a-a-a-b') do end",
     ] {
-        let mut host = Keys { patience: Some(10), ..Keys::default() };
-        assert_eq!(run(&mut machine, script, &mut host), Err(Halt::TooLong), "{script}");
+        let mut host = MockHost { patience: Some(10), ..MockHost::default() };
+        assert_eq!(run(&mut machine, script, &mut host), Err(StopReason::TooLong), "{script}");
     }
 }
 
@@ -195,11 +195,11 @@ fn a_library_that_never_ends_is_ended() {
         local t = {} for i = 1, 10000 do t[i] = e end";
     for (end, result) in [
         ("return #t", Ok("10000".to_owned())),
-        ("return cjson.encode(t)", Err(Halt::TooLong)),
-        ("return cmsgpack.pack(t)", Err(Halt::TooLong)),
+        ("return cjson.encode(t)", Err(StopReason::TooLong)),
+        ("return cmsgpack.pack(t)", Err(StopReason::TooLong)),
     ] {
         // The code that builds the tables asks the host, too.
-        let mut host = Keys { patience: Some(600), ..Keys::default() };
+        let mut host = MockHost { patience: Some(600), ..MockHost::default() };
         assert_eq!(run(&mut machine, &format!("{emptied} {end}"), &mut host), result, "{end}");
     }
 }
@@ -208,10 +208,10 @@ fn a_library_that_never_ends_is_ended() {
 fn a_small_table_that_is_a_large_reply_is_refused() {
     let mut machine = Interpreter::new(Limits::default());
     let script = "local t = {('x'):rep(200)} for _ = 1, 30 do t = {t, t} end return t";
-    let said = run(&mut machine, script, &mut Keys::default()).unwrap();
+    let said = run(&mut machine, script, &mut MockHost::default()).unwrap();
     assert!(said.starts_with("stopped: err ERR the reply of the script is too large"), "{said}");
-    let mut host = Keys { patience: Some(100), ..Keys::default() };
-    assert_eq!(run(&mut machine, script, &mut host), Err(Halt::TooLong));
+    let mut host = MockHost { patience: Some(100), ..MockHost::default() };
+    assert_eq!(run(&mut machine, script, &mut host), Err(StopReason::TooLong));
 }
 
 #[test]
@@ -223,7 +223,7 @@ fn calls_that_would_hang_in_the_c_implementation_return_immediately() {
         ("return (pcall(string.match, string.rep('a', 100000), string.rep('a?', 100000)))", "nil"),
     ] {
         assert_eq!(
-            run(&mut machine, script, &mut Keys::default()),
+            run(&mut machine, script, &mut MockHost::default()),
             Ok(reply.to_owned()),
             "{script}"
         );
@@ -238,10 +238,10 @@ fn a_script_that_exceeds_its_memory_limit_fails_and_the_next_script_runs() {
         "local t = {} while true do t[#t + 1] = {} end",
         "return string.rep('x', 2^40)",
     ] {
-        let said = run(&mut machine, script, &mut Keys::default()).unwrap();
+        let said = run(&mut machine, script, &mut MockHost::default()).unwrap();
         assert!(said.starts_with("stopped: err ERR not enough memory"), "{script}: {said}");
         let next = "return #string.rep('x', 1024 * 1024)";
-        assert_eq!(run(&mut machine, next, &mut Keys::default()), Ok("1048576".to_owned()));
+        assert_eq!(run(&mut machine, next, &mut MockHost::default()), Ok("1048576".to_owned()));
     }
 }
 
@@ -255,9 +255,9 @@ fn excessive_recursion_or_nesting_does_not_crash_the_process() {
         "local t = {} for _ = 1, 100000 do t = {t} end return t",
         "return loadstring('return ' .. string.rep('(', 100000))()",
     ] {
-        drop(run(&mut machine, script, &mut Keys::default()).unwrap());
+        drop(run(&mut machine, script, &mut MockHost::default()).unwrap());
     }
-    assert_eq!(run(&mut machine, "return 2", &mut Keys::default()), Ok("2".to_owned()));
+    assert_eq!(run(&mut machine, "return 2", &mut MockHost::default()), Ok("2".to_owned()));
 }
 
 #[test]
@@ -271,7 +271,7 @@ fn thousands_of_arguments_reach_the_host() {
         let script = format!(
             "local t = {{'set'}} for i = 2, {count} do t[i] = i .. '' end return redis.call(unpack(t))"
         );
-        run(&mut machine, &script, &mut Keys::default()).unwrap()
+        run(&mut machine, &script, &mut MockHost::default()).unwrap()
     };
     assert_eq!(call(7950), "ok OK");
     assert!(call(7999).contains("too many values at once"), "{}", call(7999));
@@ -281,7 +281,7 @@ fn thousands_of_arguments_reach_the_host() {
 #[test]
 fn what_a_script_logs_reaches_the_host() {
     let mut machine = Interpreter::new(Limits::default());
-    let mut host = Keys::default();
+    let mut host = MockHost::default();
     run(&mut machine, "redis.log(redis.LOG_WARNING, 'low on', 3)", &mut host).unwrap();
     assert_eq!(host.logged, [(LogLevel::Warning, b"low on 3".to_vec())]);
 }
@@ -289,7 +289,7 @@ fn what_a_script_logs_reaches_the_host() {
 #[test]
 fn a_reply_for_which_a_script_has_no_memory_is_refused_and_small_ones_never_add_up() {
     let mut machine = Interpreter::new(Limits::of_memory(8 * 1024 * 1024));
-    let mut run = |script: &str| run(&mut machine, script, &mut Keys::default()).unwrap();
+    let mut run = |script: &str| run(&mut machine, script, &mut MockHost::default()).unwrap();
     let said = run("return #redis.call('lrange', 'large', '0', '-1')");
     assert!(said.contains("not enough memory"), "{said}");
     let many = "local s = string.rep('x', 1e6) local n = 0
@@ -318,7 +318,7 @@ fn any_number_of_values_passes_through_protected_calls() {
              local function many() return unpack(t) end"
         );
         let mut check = |code: &str, expected: &str| {
-            let reply = run(&mut machine, &format!("{many} {code}"), &mut Keys::default());
+            let reply = run(&mut machine, &format!("{many} {code}"), &mut MockHost::default());
             assert_eq!(reply.as_deref(), Ok(expected), "{count} values: {code}");
         };
         for call in calls {
@@ -334,7 +334,7 @@ fn any_number_of_values_passes_through_protected_calls() {
 fn pcall_returns_trailing_nils_and_more_values_than_unpack_can() {
     let mut machine = Interpreter::new(Limits::default());
     let mut check = |script: &str, expected: &str| {
-        assert_eq!(run(&mut machine, script, &mut Keys::default()).as_deref(), Ok(expected));
+        assert_eq!(run(&mut machine, script, &mut MockHost::default()).as_deref(), Ok(expected));
     };
     check("return select('#', pcall(unpack, {}, 1, 30))", "31");
     check(
@@ -357,10 +357,10 @@ fn errors_do_not_name_the_code_that_protects_a_call() {
     ];
     for (arguments, message) in cases {
         let script = format!("return select(2, pcall({arguments}))");
-        let reply = run(&mut machine, &script, &mut Keys::default());
+        let reply = run(&mut machine, &script, &mut MockHost::default());
         assert_eq!(reply, Ok(format!("\"{message}\"")), "{script}");
     }
-    let reply = run(&mut machine, "error('mine', 2)", &mut Keys::default());
+    let reply = run(&mut machine, "error('mine', 2)", &mut MockHost::default());
     assert_eq!(reply.as_deref(), Ok("err ERR mine script: SHA, on @user_script:1."));
 }
 
@@ -382,5 +382,5 @@ fn every_function_survives_many_arguments() {
           end \
         end \
         return called > 500";
-    assert_eq!(run(&mut machine, script, &mut Keys::default()).as_deref(), Ok("1"));
+    assert_eq!(run(&mut machine, script, &mut MockHost::default()).as_deref(), Ok("1"));
 }

@@ -1,11 +1,11 @@
 //! Tests of matching, distances and work budgets.
 
 use super::{Pairs, Random, SCHEMA, collector, define, hash, matches, parse, run, unlimited};
-use crate::sketch::{self, Probe};
+use crate::sketch::{self, QuerySketch};
 use crate::vector::QueryVector;
 use crate::{
     Algorithm, Document, Element, Error, ErrorKind, Field, Interrupt, Metric, Search, TermFormat,
-    Value, Values, VectorOptions, Work, terms,
+    Value, Values, VectorOptions, WorkBudget, terms,
 };
 
 #[test]
@@ -75,9 +75,9 @@ fn a_document_that_exceeds_the_budget_can_be_offered_again() {
         // The query reads 3,000 bytes, and so does the validation of the number.
         assert!(work.records() > 6000 / 256, "{query}");
         let mut collector = collector(&search);
-        let refused = collector.offer(b"key", &document, &mut Work::new(work.records() - 1));
+        let refused = collector.offer(b"key", &document, &mut WorkBudget::new(work.records() - 1));
         assert_eq!(refused.unwrap_err().kind(), ErrorKind::Budget);
-        assert!(collector.offer(b"key", &document, &mut Work::new(work.records())).unwrap());
+        assert!(collector.offer(b"key", &document, &mut WorkBudget::new(work.records())).unwrap());
         assert_eq!(collector.finish().total, 1);
     }
 }
@@ -116,7 +116,7 @@ fn a_sketch_never_overestimates_a_distance_and_is_close_to_it() {
         });
         let query = QueryVector::new(options, &query);
         let distance = query.distance(&stored, &mut unlimited()).unwrap();
-        let Some(probe) = Probe::new(&query) else { continue };
+        let Some(probe) = QuerySketch::new(&query) else { continue };
         let bound = probe.distance_min(&sketch::encode(options, &stored));
         assert!(bound == f64::NEG_INFINITY || bound <= distance, "{options:?}: {bound} {distance}");
         if metric == Metric::Cosine && bound.is_finite() {
@@ -132,7 +132,7 @@ fn text_is_not_read_if_a_tag_excludes_the_document() {
     let definition = define(SCHEMA).unwrap();
     let search = parse(&definition, "word @g:{red}", "").unwrap();
     let text = "x".repeat(10_000);
-    let offered = collector(&search).offer(b"key", &hash(&[("t", &text)]), &mut Work::new(1));
+    let offered = collector(&search).offer(b"key", &hash(&[("t", &text)]), &mut WorkBudget::new(1));
     assert_eq!(offered, Ok(false));
 }
 

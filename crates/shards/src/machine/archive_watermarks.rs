@@ -18,7 +18,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_api::backup::Schedule;
-use quorate_api::backup::archive::{ArchiveStatus, Errand, Point};
+use quorate_api::backup::archive::{ArchiveStatus, RecoveryPoint, UploadRequest};
 use quorate_api::shards::ShardId;
 use quorate_api::status::Role;
 use quorate_api::versioned::first;
@@ -45,7 +45,7 @@ pub(super) struct ArchiveWatermarks {
     /// last archived entry.
     groups: BTreeMap<ShardId, Group>,
     /// The most recently uploaded watermarks, indexed by shard ID. Index 0 is the root group.
-    stored: Vec<Point>,
+    stored: Vec<RecoveryPoint>,
     /// When this node last attempted to upload the watermarks.
     tried_at: Option<Mono>,
     /// The error message of the last watermark upload, if that upload failed.
@@ -57,7 +57,7 @@ struct Group {
     row: ArchiveRow,
     /// The group's next watermark. Its timestamp becomes valid once all client writes up to its log
     /// index have been archived.
-    pending: Option<Point>,
+    pending: Option<RecoveryPoint>,
 }
 
 fn archive_of(status: &Status) -> Option<&ArchiveStatus> {
@@ -128,7 +128,7 @@ impl Machine {
             let end = archive.end?;
             let mut group = watermarks.groups.get(&shard).copied().unwrap_or_default();
             if let Some(pending) = group.pending.take_if(|point| point.index <= archive.settled) {
-                group.row.end = Point { index: end.index, at_ms: pending.at_ms };
+                group.row.end = RecoveryPoint { index: end.index, at_ms: pending.at_ms };
             }
             group.row.stamp_ms = status.stamp_ms;
             group.row.archived_ms = end.at_ms;
@@ -167,7 +167,7 @@ impl Machine {
         // it.
         let set_pending = |shard: ShardId, index: Option<u64>| {
             if let Some(group) = self.0.watermarks.borrow_mut().groups.get_mut(&shard) {
-                group.pending = index.map(|index| Point { index, at_ms }).or(group.pending);
+                group.pending = index.map(|index| RecoveryPoint { index, at_ms }).or(group.pending);
             }
         };
         if is_due(ShardId::ROOT) && self.should_upload_watermarks() {
@@ -205,7 +205,7 @@ impl Machine {
     }
 
     /// Returns the archive watermark of the root group, followed by the watermark of each shard.
-    fn all_watermarks(&self) -> Vec<Point> {
+    fn all_watermarks(&self) -> Vec<RecoveryPoint> {
         let known = self.0.watermarks.borrow();
         let table = self.root().table();
         let unarchived = self.root().unarchived_shards();
@@ -213,12 +213,15 @@ impl Machine {
             let own = known.groups.get(&shard).map(|group| group.row.end).unwrap_or_default();
             let reported = match table.shards.get(&shard) {
                 Some(row) if unarchived.contains(&shard) => {
-                    Point { index: row.status.applied, at_ms: 0 }
+                    RecoveryPoint { index: row.status.applied, at_ms: 0 }
                 }
                 Some(row) if self.root().shares_archive_with(&row.status.id) => row.archive.end,
-                _ => Point::default(),
+                _ => RecoveryPoint::default(),
             };
-            Point { index: own.index.max(reported.index), at_ms: own.at_ms.max(reported.at_ms) }
+            RecoveryPoint {
+                index: own.index.max(reported.index),
+                at_ms: own.at_ms.max(reported.at_ms),
+            }
         };
         (0..=self.layout().map_or(0, |layout| layout.map.count())).map(ShardId).map(end).collect()
     }
@@ -246,7 +249,9 @@ impl Machine {
         let (done, response) = oneshot::channel();
         // The send fails only if the process is exiting. That also drops `done`, so the wait for
         // the response ends.
-        drop(uploader.send(Errand::StoreEnds { cluster, by, ends: ends.clone(), done }).await);
+        drop(
+            uploader.send(UploadRequest::StoreEnds { cluster, by, ends: ends.clone(), done }).await,
+        );
         let Ok(outcome) = response.await else { return };
         let known = &mut *self.0.watermarks.borrow_mut();
         match &outcome {
@@ -288,7 +293,7 @@ impl ArchiveWatermarks {
             let (from, to) = archive.restorable?;
             let end = self.stored.get(usize::from(shard.0)).filter(|end| end.index <= to.index);
             let at_ms = end.map_or(0, |end| end.at_ms).max(table.ends_ms).max(to.at_ms);
-            Some((from, Point { at_ms, ..to }))
+            Some((from, RecoveryPoint { at_ms, ..to }))
         };
         total.restorable = span(ShardId::ROOT, total);
         for entry in &status.shards {
@@ -301,8 +306,8 @@ impl ArchiveWatermarks {
             };
             total.restorable =
                 total.restorable.zip(times).map(|((first, last), (from_ms, to_ms))| {
-                    let from = Point { at_ms: first.at_ms.max(from_ms), ..first };
-                    (from, Point { at_ms: last.at_ms.min(to_ms).max(from.at_ms), ..last })
+                    let from = RecoveryPoint { at_ms: first.at_ms.max(from_ms), ..first };
+                    (from, RecoveryPoint { at_ms: last.at_ms.min(to_ms).max(from.at_ms), ..last })
                 });
             if let Some(own) = own {
                 merge_archive_status(total, entry.shard, own);

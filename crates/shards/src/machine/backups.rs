@@ -9,20 +9,20 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_api::backup::Export;
-use quorate_api::backup::archive::Point;
+use quorate_api::backup::ExportOptions;
+use quorate_api::backup::archive::RecoveryPoint;
 use quorate_api::shards::ShardId;
 use quorate_api::{Backup, Consistency, Error};
-use quorate_keyspace::snapshot::DatabaseCensus;
+use quorate_keyspace::snapshot::DatabaseCounts;
 use quorate_node::Node;
 use quorate_node::backup::{
-    CENSUS_FORMAT, Contents, Frozen, Holding, Part, Reader, put_census, read_census,
+    CENSUS_FORMAT, Contents, FrozenPart, OwnedKeys, Part, Reader, put_census, read_census,
 };
 use quorate_node::shards::links::{DecodeError, WireReader as Decoder, put_varint};
 use tokio::sync::{mpsc, oneshot};
 
 use super::Machine;
-use super::requests::{PieceSender, Pieces, ShardRequest};
+use super::requests::{ChunkReceiver, ChunkSender, ShardRequest};
 use crate::member::REPORT_EVERY;
 
 /// How long a backup retries while a split has released slots that the shard map does not assign to
@@ -30,17 +30,17 @@ use crate::member::REPORT_EVERY;
 const SPLIT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A request for one shard's part of a backup or an export. The member sends the first chunk
-/// immediately, and the remaining chunks after [`Pieces::go_on`].
+/// immediately, and the remaining chunks after [`ChunkReceiver::go_on`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct PartRequest {
     /// The export options, or `None` for a backup. In a backup, the first chunk of the response is
     /// the shard's entry in the file's table of contents.
-    pub(crate) export: Option<Export>,
+    pub(crate) export: Option<ExportOptions>,
     pub(crate) consistency: Consistency,
     /// The number of slots that the shard must own. The member rejects the request if the number
     /// differs.
     pub(crate) slots: usize,
-    /// The [version](Holding::version) that the shard must have.
+    /// The [version](OwnedKeys::version) that the shard must have.
     pub(crate) version: u32,
     pub(crate) is_remote: bool,
 }
@@ -69,13 +69,13 @@ pub(crate) fn in_group(shard: ShardId, error: Error) -> Error {
 
 impl PartRequest {
     /// Streams the shard's part of the backup or export to `sender`. Runs on the member's thread.
-    pub(super) async fn serve(self, node: Node, mut sender: PieceSender) -> Result<(), Error> {
+    pub(super) async fn serve(self, node: Node, mut sender: ChunkSender) -> Result<(), Error> {
         let (holding, head, mut pieces) = if let Some(export) = self.export {
             let (holding, mut file) = node.export_part(export, self.consistency).await?;
             (holding, file.pieces.recv().await.ok_or_else(stopped)??, file.pieces)
         } else {
             let reader = if self.is_remote { Reader::Machine } else { Reader::Schedule };
-            let Frozen { part, census, holding, pieces, .. } =
+            let FrozenPart { part, census, holding, pieces, .. } =
                 node.freeze(self.consistency, reader).await?;
             (holding, encode_part(part, &census), pieces)
         };
@@ -92,7 +92,7 @@ impl PartRequest {
 }
 
 /// Encodes a shard's entry in the table of contents.
-fn encode_part(Part { state, keys }: Part, census: &[DatabaseCensus]) -> Bytes {
+fn encode_part(Part { state, keys }: Part, census: &[DatabaseCounts]) -> Bytes {
     let mut out = Vec::new();
     for number in [state.index, state.at_ms, keys] {
         put_varint(&mut out, number);
@@ -102,9 +102,9 @@ fn encode_part(Part { state, keys }: Part, census: &[DatabaseCensus]) -> Bytes {
 }
 
 /// Decodes a shard's entry in the table of contents, as written by [`encode_part`].
-fn decode_part(bytes: Bytes) -> Result<(Part, Vec<DatabaseCensus>), DecodeError> {
+fn decode_part(bytes: Bytes) -> Result<(Part, Vec<DatabaseCounts>), DecodeError> {
     let decoder = &mut Decoder::new(bytes);
-    let state = Point { index: decoder.varint()?, at_ms: decoder.varint()? };
+    let state = RecoveryPoint { index: decoder.varint()?, at_ms: decoder.varint()? };
     let part = Part { state, keys: decoder.varint()? };
     Ok((part, read_census(decoder)?))
 }
@@ -137,9 +137,9 @@ impl Machine {
     /// Returns each shard's first chunk and the stream of its remaining chunks.
     pub(crate) async fn freeze_shards(
         &self,
-        holding: &Holding,
-        (export, consistency): (Option<Export>, Consistency),
-    ) -> Result<Vec<(Bytes, Pieces)>, Error> {
+        holding: &OwnedKeys,
+        (export, consistency): (Option<ExportOptions>, Consistency),
+    ) -> Result<Vec<(Bytes, ChunkReceiver)>, Error> {
         if holding.map.count() == 0 && holding.slots == 0 {
             return Err(Error::moved());
         }
@@ -174,7 +174,7 @@ impl Machine {
         &self,
         shard: ShardId,
         request: PartRequest,
-    ) -> Result<(Bytes, Pieces), Error> {
+    ) -> Result<(Bytes, ChunkReceiver), Error> {
         let mut pieces =
             if let Some(local) = self.request_local(shard, ShardRequest::Part(request)).await {
                 local
@@ -197,7 +197,7 @@ impl Machine {
             let shards = self.freeze_shards(&root.holding, (None, consistency)).await?;
             Ok((root, shards))
         });
-        let (Frozen { header, versioned_keys, holding, pieces: root, .. }, shards) =
+        let (FrozenPart { header, versioned_keys, holding, pieces: root, .. }, shards) =
             freezing.await?;
         let (heads, shards): (Vec<_>, Vec<_>) = shards.into_iter().unzip();
         let parts = heads.into_iter().map(decode_part).collect::<Result<(_, Vec<_>), _>>();
@@ -230,7 +230,7 @@ impl Machine {
 async fn send_parts(
     contents: Bytes,
     mut root: mpsc::Receiver<Result<Bytes, Error>>,
-    shards: Vec<Pieces>,
+    shards: Vec<ChunkReceiver>,
     output: &mpsc::Sender<Result<Bytes, Error>>,
 ) -> Result<(), Error> {
     let send = async |bytes: Bytes| {

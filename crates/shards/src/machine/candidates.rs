@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use quorate_api::placement::Wanted;
+use quorate_api::placement::DesiredRole;
 use quorate_api::shards::ShardId;
 
 use super::Machine;
@@ -18,15 +18,15 @@ impl Machine {
         let ranked = others.filter_map(|machine| {
             let row = known.members.iter().find(|row| row.id == machine.id);
             let wanted = match split {
-                Some(split) if split.machines.contains(&machine.id) => Wanted::Voter,
-                Some(_) => Wanted::Nothing,
+                Some(split) if split.machines.contains(&machine.id) => DesiredRole::Voter,
+                Some(_) => DesiredRole::Nothing,
                 None => overview.wanted(machine, shard),
             };
             let (is_leader, is_voter) = row.map_or((false, false), |row| (row.leader, row.voter));
             // While the root group has no known leader, this node may have missed replica moves, so
             // every node is a candidate.
             let may_store_shard =
-                row.is_some() || wanted != Wanted::Nothing || overview.root.leader == 0;
+                row.is_some() || wanted != DesiredRole::Nothing || overview.root.leader == 0;
             let rank = (machine.silent_ms > 0, !is_leader, wanted, !is_voter, &machine.id);
             may_store_shard.then_some(rank)
         });

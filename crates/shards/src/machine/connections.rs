@@ -21,13 +21,13 @@ use quorate_api::versioned::first;
 use quorate_env::worker::Worker;
 use quorate_env::{Env, Mono, Stream};
 use quorate_node::Node;
-use quorate_node::shards::links::{Connection, Visitor};
+use quorate_node::shards::links::{Connection, RemoteRouter};
 use tokio::sync::{oneshot, watch};
 
 use super::Machine;
 use super::requests::{self, ShardRequest};
 use crate::router::remote;
-use crate::router::returns::{RECEIPT_TIMEOUT, Receipt, Returns, SentPops};
+use crate::router::returns::{PopReturns, RECEIPT_TIMEOUT, Receipt, SentPops};
 
 /// The maximum size of a message between nodes. It must fit the largest allowed reply, whose
 /// internal encoding can be larger than its encoding in the client's protocol.
@@ -58,11 +58,11 @@ pub(crate) struct Connections {
     /// Set to true when this node begins to shut down. Each incoming connection that forwards
     /// client commands holds a receiver.
     leaving: watch::Sender<bool>,
-    pub(crate) returns: Returns,
+    pub(crate) returns: PopReturns,
 }
 
 /// A connection that a member on another node has accepted.
-pub(crate) struct Accepted {
+pub(crate) struct AcceptedLink {
     pub(crate) connection: Connection,
     node_name: String,
     /// The ID of a link. Versions before 0.6.0 send no ID, and accept no receipt.
@@ -71,11 +71,11 @@ pub(crate) struct Accepted {
 
 /// The shared resources and shutdown signals that a member needs to serve client commands forwarded
 /// by another node.
-pub(crate) struct Terms {
+pub(crate) struct ServeContext {
     pub(crate) worker: Arc<Worker>,
     pub(crate) leaving: watch::Receiver<bool>,
     pub(crate) retirement: watch::Receiver<bool>,
-    pub(crate) returns: Returns,
+    pub(crate) returns: PopReturns,
 }
 
 impl Connections {
@@ -129,7 +129,7 @@ fn framed(env: &Env, node: &Node, stream: Box<dyn Stream>) -> Connection {
     Connection::new(env, stream, node.election_timeout(), LARGEST_MESSAGE_BYTES)
 }
 
-async fn refuse(mut connection: Connection, why: &str, returns: &Returns) {
+async fn refuse(mut connection: Connection, why: &str, returns: &PopReturns) {
     connection.send([&[REFUSED], why.as_bytes()].concat());
     // Wait for the peer to close the connection. Closing it here could discard the refusal before
     // the peer has read it.
@@ -157,7 +157,7 @@ impl Machine {
         &self,
         shard: ShardId,
     ) -> Result<(Connection, Option<oneshot::Sender<u64>>), Error> {
-        let Accepted { connection, node_name, link } = self.connect(shard, None).await?;
+        let AcceptedLink { connection, node_name, link } = self.connect(shard, None).await?;
         let Some(link) = link else { return Ok((connection, None)) };
         let (sender, responses) = oneshot::channel();
         let machine = self.clone();
@@ -196,7 +196,7 @@ impl Machine {
         &self,
         shard: ShardId,
         request: Option<&ShardRequest>,
-    ) -> Result<Accepted, Error> {
+    ) -> Result<AcceptedLink, Error> {
         let clock = &self.0.env.clock;
         let root = self.root();
         let mut names = self.candidates(shard);
@@ -246,7 +246,7 @@ impl Machine {
         name: &str,
         shard: ShardId,
         request: Option<&ShardRequest>,
-    ) -> Result<Accepted, String> {
+    ) -> Result<AcceptedLink, String> {
         let env = &self.0.env;
         let root = self.root();
         let mut connection = framed(env, root, root.dial_shard(name, shard).await?);
@@ -256,7 +256,7 @@ impl Machine {
         match response.split_first() {
             Some((&ACCEPTED, rest)) => {
                 let link = rest.first_chunk().copied().map(u64::from_be_bytes);
-                Ok(Accepted { connection, node_name: name.to_owned(), link })
+                Ok(AcceptedLink { connection, node_name: name.to_owned(), link })
             }
             _ => Err(String::from_utf8_lossy(response.get(1..).unwrap_or_default()).into_owned()),
         }
@@ -266,7 +266,7 @@ impl Machine {
     /// connection ends. `began` is the time at which the handshake started.
     pub(super) async fn serve_shard_connection(
         &self,
-        visitor: Visitor,
+        visitor: RemoteRouter,
         mut stream: Box<dyn Stream>,
         began: Mono,
     ) {
@@ -285,7 +285,7 @@ impl Machine {
                 return refuse(framed(env, self.root(), stream), why, &connections.returns).await;
             }
         };
-        let terms = Terms {
+        let serve_context = ServeContext {
             worker: Arc::clone(&connections.worker),
             leaving: connections.leaving.subscribe(),
             retirement: member.retirement(),
@@ -295,7 +295,7 @@ impl Machine {
         member.spawn(move |env, node| {
             // If the socket cannot move to this thread's executor, it still works on the old one.
             drop(stream.move_to_this_thread());
-            let serving = Box::pin(serve(env, node, stream, terms, began));
+            let serving = Box::pin(serve(env, node, stream, serve_context, began));
             Box::pin(async move { first(serving, serving_guard.closed()).await })
         });
         // The member's thread exits only when its last handle is dropped, so do not hold a handle
@@ -317,16 +317,22 @@ impl Machine {
 
 /// Reads a connection's first message, and then serves either forwarded client commands or one
 /// [`ShardRequest`]. Runs on the member's thread.
-async fn serve(env: Env, node: Node, stream: Box<dyn Stream>, terms: Terms, began: Mono) {
+async fn serve(
+    env: Env,
+    node: Node,
+    stream: Box<dyn Stream>,
+    serve_context: ServeContext,
+    began: Mono,
+) {
     let mut connection = framed(&env, &node, stream);
     let Ok(opening) = receive(&mut connection).await else { return };
-    let returns = terms.returns.clone();
+    let returns = serve_context.returns.clone();
     if opening == LINK {
         let sent_pops = SentPops::new(&env, returns);
         connection.send([[ACCEPTED].as_slice(), &sent_pops.link.to_be_bytes()].concat());
-        return Box::pin(remote::serve(env, node, connection, terms, sent_pops)).await;
+        return Box::pin(remote::serve(env, node, connection, serve_context, sent_pops)).await;
     }
-    drop(terms);
+    drop(serve_context);
     if let Some(receipt) = Receipt::decode(opening.clone()) {
         returns.settle(receipt);
         connection.send(vec![ACCEPTED]);

@@ -14,7 +14,7 @@ use std::cmp::Reverse;
 use std::future::poll_fn;
 use std::time::Duration;
 
-use quorate_api::api::Administering;
+use quorate_api::api::AdminFuture;
 use quorate_api::growth::{Order, SplitProgress, SplitStep};
 use quorate_api::namespace::NamespaceId;
 use quorate_api::prefix::Prefix;
@@ -24,19 +24,17 @@ use quorate_api::{AdminReply, AdminRequest, Api as _, CommandId, Consistency, Er
 use quorate_api::{OwnedArgs, OwnedCall, Reply, command};
 use quorate_env::{Env, Mono};
 use quorate_node::Node;
-use quorate_node::shards::{
-    Layout, NO_SHARDS, RequestedSplitOutcome, ShardSplitPhase, SplitReport,
-};
+use quorate_node::shards::{Layout, NO_SHARDS, ShardSplitPhase, SplitDecision, SplitReport};
 
 use self::capacity::Capacity;
-use self::checks::Checks;
+use self::checks::Validator;
 pub(super) use self::sizes::Samples;
 use self::sizes::Sizes;
 use super::moves::{self, change_layout};
 use super::overview::ClusterOverview;
 use super::placement::Shortage;
 use super::status::describe_layout;
-use super::{Machine, Work, leader_balance, quotas};
+use super::{Machine, OperationKey, leader_balance, quotas};
 use crate::member::REPORT_EVERY;
 
 type Outcome = Result<AdminReply, Error>;
@@ -66,7 +64,7 @@ pub(crate) async fn execute(
         if is_dry_run { Layout::clone(&overview.layout) } else { next }
     };
     let grow = async |prefixes: Vec<Prefix>, shards: u16, is_forced: bool| {
-        let checks = Checks { env: &env, root: &root, machine: machine.as_ref(), is_forced };
+        let checks = Validator { env: &env, root: &root, machine: machine.as_ref(), is_forced };
         let change = async |overview: &ClusterOverview| {
             let next = plan_growth(&checks, overview, &prefixes, shards).await?;
             Ok(next.map(|next| to_store(overview, next)))
@@ -89,7 +87,7 @@ pub(crate) async fn execute(
         }
         (Order::Split(slots) | Order::CheckSplit(slots), Some(_)) => {
             let checks =
-                Checks { env: &env, root: &root, machine: machine.as_ref(), is_forced: false };
+                Validator { env: &env, root: &root, machine: machine.as_ref(), is_forced: false };
             let change = async |overview: &ClusterOverview| {
                 let next = match plan_slot_split(overview, &slots) {
                     Ok(next) => next,
@@ -161,7 +159,7 @@ async fn is_importing(root: &Node) -> Result<bool, Error> {
 /// Returns a layout whose target is `shards` shards in the namespace of `prefixes`. The inner error
 /// explains why the namespace cannot grow to that count.
 async fn plan_growth(
-    checks: &Checks<'_>,
+    checks: &Validator<'_>,
     overview: &ClusterOverview,
     prefixes: &[Prefix],
     shards: u16,
@@ -176,7 +174,7 @@ async fn plan_growth(
 
 /// Returns true if a split is planned and has not been cancelled.
 fn is_splitting(layout: &Layout) -> bool {
-    layout.split.is_some() && layout.wish == RequestedSplitOutcome::GoOn
+    layout.split.is_some() && layout.wish == SplitDecision::GoOn
 }
 
 /// Returns a layout with a planned split that moves `slots` of the default namespace into a new
@@ -314,13 +312,12 @@ fn monitor_split(machine: &Machine, overview: &ClusterOverview, plan: &Split) ->
     let capacity = Capacity::of(overview);
     let exclusion_reason = plan.machines.iter().find_map(|name| capacity.exclusion_reason(name));
     if let Some(why) = exclusion_reason
-        && overview.layout.wish == RequestedSplitOutcome::GoOn
+        && overview.layout.wish == SplitDecision::GoOn
     {
-        let next =
-            Layout { wish: RequestedSplitOutcome::Cancel, ..Layout::clone(&overview.layout) };
+        let next = Layout { wish: SplitDecision::Cancel, ..Layout::clone(&overview.layout) };
         let root = machine.root().clone();
         let child = plan.child;
-        machine.spawn_exclusive(Work::Layout, async move {
+        machine.spawn_exclusive(OperationKey::Layout, async move {
             tracing::warn!("the plan for shard {child} is given up, because {why}");
             root.set_layout(next).await == Ok(AdminReply::Done)
         });
@@ -378,7 +375,7 @@ fn plan_next(machine: &Machine, overview: &ClusterOverview) -> Result<(), String
         Err(why) => return Err(why),
     };
     let planner = machine.clone();
-    machine.spawn_exclusive(Work::Layout, async move {
+    machine.spawn_exclusive(OperationKey::Layout, async move {
         let planning = async {
             if is_large && let Some(slots) = layout.map.slots(parent) {
                 plan.slots = planner.upper_half(parent, slots.clone()).await?;
@@ -463,7 +460,7 @@ pub(super) fn progress(overview: &ClusterOverview, root: &Node) -> Option<SplitP
 }
 
 /// Executes an administrative request on a node that has no shards yet, only the root group.
-pub(crate) fn administer(env: &Env, root: &Node, request: AdminRequest) -> Administering {
+pub(crate) fn administer(env: &Env, root: &Node, request: AdminRequest) -> AdminFuture {
     match request {
         AdminRequest::Shards(order) => Box::pin(execute(env.clone(), root.clone(), None, order)),
         request => root.administer(request),

@@ -19,7 +19,7 @@ const PAUSE_FACTOR: u32 = 100;
 
 /// The latest samples of the shards that this node leads.
 #[derive(Debug, Default)]
-pub(super) struct KeptSizes {
+pub(super) struct SizeCache {
     samples: BTreeMap<ShardId, Sample>,
     is_sampling: bool,
 }

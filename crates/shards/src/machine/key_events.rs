@@ -13,7 +13,7 @@ use quorate_node::shards::links::{Position, Start};
 use tokio::sync::watch;
 
 use super::Machine;
-use super::requests::{Pieces, ShardRequest};
+use super::requests::{ChunkReceiver, ShardRequest};
 
 /// The initial delay of the exponential backoff between attempts to open a shard's event stream.
 /// The shard's members buffer the events in the meantime.
@@ -37,7 +37,7 @@ pub(super) async fn read_all(machine: Machine) {
             started += 1;
             let shard = ShardId(started);
             let after = Position::default();
-            let feed = Feed { machine: machine.clone(), shard, after, since: None };
+            let feed = EventFeed { machine: machine.clone(), shard, after, since: None };
             machine.0.env.tasks.spawn(Box::pin(feed.run(demand.clone())));
         }
         if changes.changed().await.is_err() {
@@ -47,7 +47,7 @@ pub(super) async fn read_all(machine: Machine) {
 }
 
 /// Reads the keyspace events of one shard, and resumes on another member after a failure.
-struct Feed {
+struct EventFeed {
     machine: Machine,
     shard: ShardId,
     /// The stream position up to which events have been delivered.
@@ -57,7 +57,7 @@ struct Feed {
     since: Option<Mono>,
 }
 
-impl Feed {
+impl EventFeed {
     async fn run(mut self, mut demand: watch::Receiver<Option<Mono>>) {
         loop {
             self.since = *demand.borrow_and_update();
@@ -98,7 +98,7 @@ impl Feed {
 
     /// Opens the shard's event stream, and also returns whether its source is the local member.
     /// Prefers a member that can resume without losing events, and then the local member.
-    async fn open(&self) -> Option<(Pieces, bool)> {
+    async fn open(&self) -> Option<(ChunkReceiver, bool)> {
         for request in [self.request(true), self.request(false)] {
             if let Some(pieces) = self.machine.request_local(self.shard, request.clone()).await {
                 return Some((pieces, true));
@@ -115,7 +115,7 @@ impl Feed {
 
     /// Delivers events from `pieces` to this node's subscribers until the stream ends or fails.
     /// Switches from a remote member to the local member when that becomes possible.
-    async fn deliver(&mut self, mut pieces: Pieces, mut is_local: bool) {
+    async fn deliver(&mut self, mut pieces: ChunkReceiver, mut is_local: bool) {
         let machine = self.machine.clone();
         let mut recheck = machine.0.env.clock.sleep(RECHECK_EVERY);
         loop {

@@ -1,7 +1,7 @@
 //! The lifecycle of this node's member of a shard (`docs/design/shards.md`).
 //!
 //! A member's [`State`] is derived from its directory and its thread. The desired state,
-//! [`Demand`], is derived from the root group's layout. [`next_action`] compares the two. No
+//! [`DesiredState`], is derived from the root group's layout. [`next_action`] compares the two. No
 //! progress is stored, so a node that restarts at any step continues from the files on its disk.
 //!
 //! ```text
@@ -17,10 +17,10 @@
 //! no leader reaches therefore repeats its join request, and either reconnects or becomes
 //! `Removed`.
 
-use quorate_api::placement::Wanted;
+use quorate_api::placement::DesiredRole;
 use quorate_api::shards::ShardId;
-use quorate_node::planted::{self, Planted};
-use quorate_node::shards::{RequestedSplitOutcome, ShardReport};
+use quorate_node::planted::{self, PlantedBug};
+use quorate_node::shards::{ShardReport, SplitDecision};
 
 use super::overview::{ClusterOverview, has_or_gets_vote};
 
@@ -50,7 +50,7 @@ pub(super) enum State {
 
 /// The desired state of one shard on this node, according to the root group's layout.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Demand {
+pub(super) enum DesiredState {
     /// The node should be a voter or a learner of the shard.
     Member,
     /// A split is creating the shard, and the node should copy the parent group as a learner.
@@ -84,21 +84,21 @@ pub(super) enum Action {
 /// The layout alone never causes a registered member of an existing group to be deleted, because
 /// the group may still need the member's vote. A removed member is deleted even if the shard is
 /// assigned to this node again: Raft node IDs are never reused, so a new member must join.
-pub(super) fn next_action(state: State, demand: Demand) -> Option<Action> {
+pub(super) fn next_action(state: State, demand: DesiredState) -> Option<Action> {
     match (state, demand) {
         (State::Failed, _) => Some(Action::StopProcess),
         (State::Removed, _) => Some(Action::Delete),
-        (State::Absent, Demand::Member) => Some(Action::Join),
-        (State::Absent, Demand::SplitLearner) => Some(Action::JoinSplit),
-        (State::Unregistered | State::Learner | State::Voter, Demand::Orphaned) => {
+        (State::Absent, DesiredState::Member) => Some(Action::Join),
+        (State::Absent, DesiredState::SplitLearner) => Some(Action::JoinSplit),
+        (State::Unregistered | State::Learner | State::Voter, DesiredState::Orphaned) => {
             Some(Action::Discard)
         }
-        (State::Unregistered | State::Learner, Demand::Nothing) => Some(Action::Leave),
-        (State::Voter, Demand::Nothing) if planted::is(Planted::DropsOnRootsWish) => {
+        (State::Unregistered | State::Learner, DesiredState::Nothing) => Some(Action::Leave),
+        (State::Voter, DesiredState::Nothing) if planted::is(PlantedBug::DropsOnRootsWish) => {
             Some(Action::Discard)
         }
         (State::Absent | State::Loading | State::Voter | State::Retiring | State::Deleting, _)
-        | (_, Demand::Member | Demand::SplitLearner | Demand::Keep) => None,
+        | (_, DesiredState::Member | DesiredState::SplitLearner | DesiredState::Keep) => None,
     }
 }
 
@@ -127,7 +127,7 @@ impl State {
     }
 }
 
-impl Demand {
+impl DesiredState {
     /// Returns the desired state of `shard` on this node. `report` describes the local member, if
     /// there is one.
     pub(super) fn of(
@@ -144,7 +144,7 @@ impl Demand {
             return Self::Orphaned;
         }
         if !overview.has_shard(shard) {
-            let is_planned = layout.wish == RequestedSplitOutcome::GoOn
+            let is_planned = layout.wish == SplitDecision::GoOn
                 && layout
                     .split
                     .as_ref()
@@ -152,9 +152,11 @@ impl Demand {
             return if is_planned { Self::SplitLearner } else { Self::Keep };
         }
         match overview.own_role(shard) {
-            Some(Wanted::Voter | Wanted::Learner) => Self::Member,
-            Some(Wanted::Nothing) if !overview.has_queued_move_to(shard, name) => Self::Nothing,
-            Some(Wanted::Nothing) | None => Self::Keep,
+            Some(DesiredRole::Voter | DesiredRole::Learner) => Self::Member,
+            Some(DesiredRole::Nothing) if !overview.has_queued_move_to(shard, name) => {
+                Self::Nothing
+            }
+            Some(DesiredRole::Nothing) | None => Self::Keep,
         }
     }
 }
@@ -162,8 +164,7 @@ impl Demand {
 /// True if the member is not, and will never be, a member of a shard in the layout.
 fn has_no_group(overview: &ClusterOverview, shard: ShardId, report: &ShardReport) -> bool {
     let layout = &overview.layout;
-    let plan =
-        if layout.wish == RequestedSplitOutcome::Adopt { None } else { layout.split.as_ref() };
+    let plan = if layout.wish == SplitDecision::Adopt { None } else { layout.split.as_ref() };
     match report.origin {
         Some(split) => {
             !layout.made_by.contains(&split) && plan.is_none_or(|plan| plan.number != split)

@@ -11,9 +11,9 @@ use quorate_api::shards::ShardId;
 use quorate_node::Config;
 use quorate_node::shards::{delete, finish_deleting, shards_in};
 
-use super::lifecycle::{Action, Demand, State, next_action};
+use super::lifecycle::{Action, DesiredState, State, next_action};
 use super::overview::ClusterOverview;
-use super::{Inner, Machine, Work, run_on};
+use super::{Inner, Machine, OperationKey, run_on};
 use crate::member::Member;
 
 /// The delay before retrying a member's request to leave its shard, or a failed directory deletion.
@@ -99,7 +99,7 @@ impl Machine {
         // placeholder until the member has left `State::Loading`.
         let state = self.state_of(overview, shard);
         let report = self.member(shard).map(|member| member.report());
-        next_action(state, Demand::of(overview, shard, report.as_deref()))
+        next_action(state, DesiredState::of(overview, shard, report.as_deref()))
     }
 
     /// Stops the member of `shard` with all its tasks, and deletes its directory.
@@ -149,17 +149,19 @@ pub(super) fn reconcile(machine: &Machine, overview: &ClusterOverview) -> Contro
         let Some(action) = machine.next_action(overview, shard) else { continue };
         // `leave` stops an unregistered member just before deleting it. That stop must not be
         // treated as a failure that ends the process.
-        let is_leaving = machine.0.operations.borrow().contains(&Work::Leave(shard));
+        let is_leaving = machine.0.operations.borrow().contains(&OperationKey::Leave(shard));
         match action {
             Action::Join if machine.directory_count() < MACHINE_SHARDS_MAX => {
-                machine.spawn_exclusive(Work::Join, join_missing_shards(machine.clone()));
+                machine.spawn_exclusive(OperationKey::Join, join_missing_shards(machine.clone()));
             }
             Action::JoinSplit if let Some(plan) = plan => {
                 machine.start_member(shard, machine.root().config_of_learner(plan));
             }
             Action::Leave | Action::Discard => {
-                machine
-                    .spawn_exclusive(Work::Leave(shard), leave_or_discard(machine.clone(), shard));
+                machine.spawn_exclusive(
+                    OperationKey::Leave(shard),
+                    leave_or_discard(machine.clone(), shard),
+                );
             }
             // A node that was removed from the cluster keeps its data for a recovery.
             Action::Delete if !machine.root().was_removed() => machine.start_deletion(shard),

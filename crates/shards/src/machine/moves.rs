@@ -7,18 +7,18 @@
 
 use std::time::Duration;
 
-use quorate_api::placement::{Move, Wanted};
+use quorate_api::placement::{DesiredRole, Move};
 use quorate_api::status::Role;
-use quorate_api::{AdminReply, AdminRequest, Api as _, Caution, Error, MemberPolicy};
+use quorate_api::{AdminReply, AdminRequest, Api as _, Error, MemberPolicy, QuorumCheck};
 use quorate_env::Env;
 use quorate_node::Node;
 use quorate_node::shards::{Layout, NO_SHARDS};
 
 use super::growth::{REPORT_TIMEOUT, await_reports};
 use super::overview::ClusterOverview;
-use super::placement::{Cluster, Eligibility, Host, Moment, Shortage};
+use super::placement::{CheckTime, Cluster, Eligibility, Host, Shortage};
 use super::watchdog::Watchdog;
-use super::{Machine, Work, run_on};
+use super::{Machine, OperationKey, run_on};
 use crate::member::REPORT_EVERY;
 
 /// The maximum number of concurrent replica moves to one node. The same limit applies separately to
@@ -166,7 +166,7 @@ pub(super) fn reconcile(machine: &Machine, overview: &ClusterOverview, watchdog:
     root.tell_obstacle(obstacle);
     if next != *overview.layout {
         let root = root.clone();
-        machine.spawn_exclusive(Work::Layout, async move {
+        machine.spawn_exclusive(OperationKey::Layout, async move {
             root.set_layout(next).await == Ok(AdminReply::Done)
         });
     }
@@ -178,11 +178,11 @@ pub(super) fn reconcile(machine: &Machine, overview: &ClusterOverview, watchdog:
         |name: &String| overview.table.loads.get(name).is_some_and(|load| load.shards == 0);
     for emptied in leaving.filter(|node| is_empty(&node.id) || !node.alive) {
         let member = emptied.id.clone();
-        let caution = Caution::KeepMajority;
+        let quorum_check = QuorumCheck::KeepMajority;
         let root = root.clone();
-        machine.spawn_exclusive(Work::Remove(emptied.node), async move {
+        machine.spawn_exclusive(OperationKey::Remove(emptied.node), async move {
             // Never retry: the conflicting change may be the cancellation of this removal.
-            let removing = root.administer_once(AdminRequest::Leave { member, caution });
+            let removing = root.administer_once(AdminRequest::Leave { member, quorum_check });
             removing.await == Ok(AdminReply::Done)
         });
     }
@@ -212,7 +212,7 @@ fn next_layout(overview: &ClusterOverview) -> (Layout, Option<String>) {
     if running.is_empty() {
         // Drop queued moves that no longer fit on their destination because shards have grown since
         // the rebalance was planned. No move is running that could free space.
-        queue.retain(|queued| current.has_capacity(queued, Moment::Later));
+        queue.retain(|queued| current.has_capacity(queued, CheckTime::Later));
     }
     next.placement = current.placement();
     next.moves = [running, queue].concat();
@@ -289,7 +289,7 @@ fn try_start(
     let has_started = has_leader
         && !has_to_wait
         && !overview.is_being_split(candidate.shard)
-        && current.has_capacity(candidate, Moment::Now)
+        && current.has_capacity(candidate, CheckTime::Now)
         && current.apply(candidate);
     if has_started {
         running.push(Move { begun_in: overview.layout.version + 1, ..candidate.clone() });
@@ -309,7 +309,7 @@ fn is_finished(overview: &ClusterOverview, Move { shard, from, to, .. }: &Move) 
         overview.has_queued_move_to(*shard, name)
             || overview
                 .machine(name)
-                .is_some_and(|node| overview.wanted(node, *shard) == Wanted::Learner)
+                .is_some_and(|node| overview.wanted(node, *shard) == DesiredRole::Learner)
     };
     let has_gone =
         |name: &String| row.member(name).is_none_or(|member| !member.voter && may_stay(name));

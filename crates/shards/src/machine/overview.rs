@@ -5,12 +5,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use quorate_api::limits::MACHINE_SHARDS_MAX;
-use quorate_api::placement::Wanted;
+use quorate_api::placement::DesiredRole;
 use quorate_api::shards::ShardId;
 use quorate_api::status::{MemberStatus, Wish};
 use quorate_api::{Api as _, Error, MemberPolicy, Status};
 use quorate_node::Node;
-use quorate_node::planted::{self, Planted};
+use quorate_node::planted::{self, PlantedBug};
 use quorate_node::shards::{Layout, NO_SHARDS, Table};
 
 use super::Machine;
@@ -100,19 +100,19 @@ impl ClusterOverview {
     }
 
     /// Returns the role that the node `machine` should have in `shard`: voter, learner or none.
-    pub(super) fn wanted(&self, machine: &MemberStatus, shard: ShardId) -> Wanted {
+    pub(super) fn wanted(&self, machine: &MemberStatus, shard: ShardId) -> DesiredRole {
         match shard.pick(&self.layout.placement) {
-            None if self.votes_without_placement(machine) => Wanted::Voter,
-            Some(names) if names.contains(&machine.id) => Wanted::Voter,
-            Some(_) if usize::from(shard.0) > MACHINE_SHARDS_MAX => Wanted::Nothing,
-            Some(_) if !self.stores_all_shards(machine) => Wanted::Nothing,
-            None | Some(_) => Wanted::Learner,
+            None if self.votes_without_placement(machine) => DesiredRole::Voter,
+            Some(names) if names.contains(&machine.id) => DesiredRole::Voter,
+            Some(_) if usize::from(shard.0) > MACHINE_SHARDS_MAX => DesiredRole::Nothing,
+            Some(_) if !self.stores_all_shards(machine) => DesiredRole::Nothing,
+            None | Some(_) => DesiredRole::Learner,
         }
     }
 
     /// Returns the role that this node should have in `shard`, or `None` if the root group's member
     /// list does not contain this node.
-    pub(super) fn own_role(&self, shard: ShardId) -> Option<Wanted> {
+    pub(super) fn own_role(&self, shard: ShardId) -> Option<DesiredRole> {
         self.machine(&self.root.id).map(|own| self.wanted(own, shard))
     }
 
@@ -159,7 +159,7 @@ impl ClusterOverview {
     fn failure(&self, machine: &MemberStatus) -> Option<&String> {
         let reason = self.failed.get(&machine.node)?;
         let mut led = self.table.shards.values().filter(|row| row.status.leader != 0);
-        let is_confirmed = planted::is(Planted::HealsOnOwnWord)
+        let is_confirmed = planted::is(PlantedBug::HealsOnOwnWord)
             || self.table.stalled_nodes().contains(machine.id.as_str())
             || !led.any(|row| row.member(&machine.id).is_some_and(|member| member.alive));
         is_confirmed.then_some(reason)
@@ -247,7 +247,7 @@ impl ClusterOverview {
 mod tests {
     use quorate_api::eviction::EvictionOrder::Lru;
     use quorate_api::eviction::EvictionPolicy;
-    use quorate_api::placement::MachineLoad;
+    use quorate_api::placement::ReportedLoad;
     use quorate_node::shards::Row;
 
     use super::*;
@@ -268,10 +268,10 @@ mod tests {
             view.root.eviction.policy = policy;
             view.root.can_evict_caches = can_evict_caches.and(Some(false));
             let table = Arc::make_mut(&mut view.table);
-            let load = MachineLoad {
+            let load = ReportedLoad {
                 max_memory_bytes: 1000,
                 free_disk_bytes: u64::MAX,
-                ..MachineLoad::default()
+                ..ReportedLoad::default()
             };
             table.loads.extend(view.root.members.iter().map(|it| (it.id.clone(), load.clone())));
             let full = Status { engine_payload_bytes: 1000, can_evict_caches, ..Status::default() };

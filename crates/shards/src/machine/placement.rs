@@ -311,17 +311,17 @@ impl Cluster {
     }
 
     /// Returns true if the destination node of `shard_move` has capacity for the shard at `moment`.
-    pub(super) fn has_capacity(&self, shard_move: &Move, moment: Moment) -> bool {
+    pub(super) fn has_capacity(&self, shard_move: &Move, moment: CheckTime) -> bool {
         let Some((to, shard)) = shard_move.to.as_ref().zip(self.shards.get(&shard_move.shard))
         else {
             return true;
         };
         let Some(host) = self.hosts.get(to) else { return false };
         match moment {
-            Moment::Now if shard.is_on(to) => host.eligibility == Eligibility::Eligible,
-            Moment::Now => host.rejection_reason(self.peak_load(to), shard).is_none(),
-            Moment::Later if host.eligibility == Eligibility::Unavailable => true,
-            Moment::Later => host.rejection_reason(self.planned_load(to), shard).is_none(),
+            CheckTime::Now if shard.is_on(to) => host.eligibility == Eligibility::Eligible,
+            CheckTime::Now => host.rejection_reason(self.peak_load(to), shard).is_none(),
+            CheckTime::Later if host.eligibility == Eligibility::Unavailable => true,
+            CheckTime::Later => host.rejection_reason(self.planned_load(to), shard).is_none(),
         }
     }
 
@@ -352,7 +352,7 @@ impl Cluster {
 
 /// The point in time for which a node's capacity is checked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Moment {
+pub(super) enum CheckTime {
     /// Immediately, while the node still stores replicas that are about to move away.
     Now,
     /// After all shards match the placement.

@@ -7,19 +7,19 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_api::Status;
-use quorate_api::placement::Wanted;
+use quorate_api::placement::DesiredRole;
 use quorate_api::shards::ShardId;
 use quorate_api::status::Role;
 use quorate_api::versioned::first;
 use quorate_env::Mono;
-use quorate_node::planted::{self, Planted};
+use quorate_node::planted::{self, PlantedBug};
 use quorate_node::shards::Row;
 use tokio::sync::mpsc;
 
 use super::overview::ClusterOverview;
 use super::release::{self, RemovalGate};
 use super::watchdog::Watchdog;
-use super::{Machine, Work, growth, leader_balance, members, moves, reconfigure, votes};
+use super::{Machine, OperationKey, growth, leader_balance, members, moves, reconfigure, votes};
 use crate::member::{Member, REPORT_EVERY};
 
 /// How long a node must be continuously reachable before leader balancing transfers leadership to
@@ -123,7 +123,7 @@ impl Reconciler {
         moves::reconcile(&machine, &overview, &mut self.watchdog);
         growth::reconcile(&machine, &overview, &mut self.split_blocked_since);
         self.reconfigure_shards(&overview, &rows);
-        if !planted::is(Planted::LeadsStay) {
+        if !planted::is(PlantedBug::LeadsStay) {
             self.balance_leaders(&overview, &rows);
         }
     }
@@ -210,7 +210,7 @@ impl Reconciler {
         for (shard, row) in rows.iter().filter(|(_, row)| row.status.role == Role::Leader) {
             let Some(member) = self.machine.member(*shard) else { continue };
             let machine = self.machine.clone();
-            let work = Work::Shard(*shard);
+            let work = OperationKey::Shard(*shard);
             if row.confirmed < overview.table.asked {
                 self.machine.spawn_exclusive(work, release::confirm(machine, member));
             } else if votes::next_step(overview, *shard, &member.report()).is_some() {
@@ -241,7 +241,7 @@ impl Reconciler {
             }
         }
         let is_changing =
-            inner.operations.borrow().iter().any(|work| matches!(work, Work::Shard(_)));
+            inner.operations.borrow().iter().any(|work| matches!(work, OperationKey::Shard(_)));
         let is_leaderless = |status: &Status| status.leader == 0 && status.role != Role::Learner;
         if now < inner.next_transfer.get()
             || is_changing
@@ -265,7 +265,7 @@ impl Reconciler {
         let pause =
             if overview.has_placement() { TABLE_REPORT_EVERY + jitter } else { Duration::ZERO };
         let machine = self.machine.clone();
-        self.machine.spawn_exclusive(Work::Shard(shard), async move {
+        self.machine.spawn_exclusive(OperationKey::Shard(shard), async move {
             let is_done = work.await;
             let pause = if is_done { pause } else { FAILED_TRANSFER_PAUSE };
             machine.0.next_transfer.set(machine.0.env.clock.now() + pause);
@@ -287,7 +287,7 @@ impl Reconciler {
             self.stable_since.get(*name).is_some_and(|at| now.since(*at) >= STABLE_AFTER)
                 && overview
                     .machine(name)
-                    .is_some_and(|node| overview.wanted(node, shard) == Wanted::Voter)
+                    .is_some_and(|node| overview.wanted(node, shard) == DesiredRole::Voter)
                 && !overview.is_being_split(shard)
         };
         let leader_row = rows.filter(|row| row.status.id == leader).take(1);

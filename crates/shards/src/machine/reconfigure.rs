@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use quorate_api::status::{MemberStatus, Role};
-use quorate_api::{AdminReply, AdminRequest, Api as _, Caution, Error, Status};
+use quorate_api::{AdminReply, AdminRequest, Api as _, Error, QuorumCheck, Status};
 use quorate_node::Node;
-use quorate_node::planted::{self, Planted};
+use quorate_node::planted::{self, PlantedBug};
 
 use super::Machine;
 use super::votes::{Step, next_step};
@@ -22,7 +22,7 @@ pub(super) async fn take_next_step(machine: Machine, member: Member) -> bool {
     // joins the root group before any shard, so a node that is in the report but missing from the
     // root group afterwards must have left the cluster.
     let report = member.report();
-    if !planted::is(Planted::RemovalOnStaleRoot) && machine.root().catch_up().await.is_err() {
+    if !planted::is(PlantedBug::RemovalOnStaleRoot) && machine.root().catch_up().await.is_err() {
         return false;
     }
     let overview = machine.overview();
@@ -53,15 +53,15 @@ fn still_leads(node: &Node, reported: &Status) -> bool {
 /// leave it without a reachable majority.
 async fn apply(node: &Node, step: Step, row: MemberStatus) -> Result<AdminReply, Error> {
     let member = row.id;
-    let caution = Caution::KeepMajority;
+    let quorum_check = QuorumCheck::KeepMajority;
     let request = match step {
         // A leader that must lose its vote transfers leadership first, and the new leader then
         // makes the change.
         Step::SwapWith(_) | Step::Demote if row.leader => AdminRequest::Transfer { to: None },
         Step::SwapWith(new) => return node.swap_voter(row.node, new).await,
         Step::Promote => AdminRequest::Promote { member },
-        Step::Demote => AdminRequest::Demote { member, caution },
-        Step::Remove => AdminRequest::Leave { member, caution },
+        Step::Demote => AdminRequest::Demote { member, quorum_check },
+        Step::Remove => AdminRequest::Leave { member, quorum_check },
     };
     node.administer(request).await
 }

@@ -8,12 +8,12 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use quorate_api::placement::Wanted;
+use quorate_api::placement::DesiredRole;
 use quorate_api::shards::ShardId;
 use quorate_api::status::{MemberStatus, Role};
 use quorate_api::{Api as _, Status};
 use quorate_node::Node;
-use quorate_node::planted::{self, Planted};
+use quorate_node::planted::{self, PlantedBug};
 
 use super::Machine;
 use super::overview::{ClusterOverview, has_or_gets_vote};
@@ -31,7 +31,7 @@ impl RemovalGate {
     /// Tells the root group which nodes it can safely remove, and requests any missing voter
     /// confirmations from the shard leaders.
     pub(super) fn round(&mut self, machine: &Machine, overview: &ClusterOverview) {
-        let skips_confirmation = planted::is(Planted::RemovalOnStaleShard);
+        let skips_confirmation = planted::is(PlantedBug::RemovalOnStaleShard);
         let view = |shard| match overview.table.shards.get(&shard) {
             _ if skips_confirmation => Some(machine.best_known_status(overview, shard)),
             row => row.map(|row| Arc::clone(&row.status)),
@@ -72,9 +72,9 @@ fn is_needed(
         let Some(status) = view(shard) else { return true };
         let row = status.members.iter().find(|row| row.id == machine.id);
         match overview.wanted(machine, shard) {
-            Wanted::Voter => true,
-            Wanted::Learner => row.is_some_and(has_or_gets_vote),
-            Wanted::Nothing => row.is_some(),
+            DesiredRole::Voter => true,
+            DesiredRole::Learner => row.is_some_and(has_or_gets_vote),
+            DesiredRole::Nothing => row.is_some(),
         }
     };
     overview.shards().any(needs)

@@ -9,7 +9,7 @@
 use std::time::Duration;
 
 use quorate_api::error::cause::Cause;
-use quorate_api::{AdminReply, AdminRequest, Api as _, Caution, Error};
+use quorate_api::{AdminReply, AdminRequest, Api as _, Error, QuorumCheck};
 use quorate_node::shards::Layout;
 
 use super::Machine;
@@ -23,24 +23,25 @@ const REMOVAL_TIMEOUT: Duration = Duration::from_secs(10);
 
 type Outcome = Result<AdminReply, Error>;
 
-/// Removes the node `member` gracefully. With [`Caution::Force`], falls back to removing the node
-/// directly from the root group if the graceful removal fails.
-pub(super) async fn remove(machine: Machine, member: String, caution: Caution) -> Outcome {
+/// Removes the node `member` gracefully. With [`QuorumCheck::Force`], falls back to removing the
+/// node directly from the root group if the graceful removal fails.
+pub(super) async fn remove(machine: Machine, member: String, quorum_check: QuorumCheck) -> Outcome {
     let outcome = remove_gracefully(&machine, &member).await;
     let has_failed = matches!(outcome, Ok(AdminReply::Refused(_)) | Err(Error::NotApplied { .. }));
     let overview = machine.overview();
     let is_still_placed = overview.has_placement() && overview.machine(&member).is_some();
-    if caution == Caution::Force && (has_failed || (outcome.is_err() && is_still_placed)) {
-        return machine.root().administer(AdminRequest::Leave { member, caution }).await;
+    if quorum_check == QuorumCheck::Force && (has_failed || (outcome.is_err() && is_still_placed)) {
+        return machine.root().administer(AdminRequest::Leave { member, quorum_check }).await;
     }
     outcome
 }
 
 async fn remove_gracefully(machine: &Machine, member: &str) -> Outcome {
     let clock = &machine.0.env.clock;
-    let caution = Caution::KeepMajority;
-    let leave =
-        || machine.root().administer(AdminRequest::Leave { member: member.to_owned(), caution });
+    let quorum_check = QuorumCheck::KeepMajority;
+    let leave = || {
+        machine.root().administer(AdminRequest::Leave { member: member.to_owned(), quorum_check })
+    };
     match leave().await {
         Err(error) if Cause::VoterInShard.is_cause_of(&error) => {}
         outcome => return outcome,
@@ -50,7 +51,7 @@ async fn remove_gracefully(machine: &Machine, member: &str) -> Outcome {
     }
     match machine
         .root()
-        .administer(AdminRequest::Demote { member: member.to_owned(), caution })
+        .administer(AdminRequest::Demote { member: member.to_owned(), quorum_check })
         .await
     {
         Ok(AdminReply::Done) => {}
@@ -127,20 +128,20 @@ fn check_learner_capacity(overview: &ClusterOverview, name: &str) -> Result<(), 
 
 /// Demotes the node `member` to a learner. A learner stores every shard but votes in none, so the
 /// node needs capacity for all shards, and the other nodes need capacity to replace it as a voter.
-pub(super) async fn demote(machine: Machine, member: String, caution: Caution) -> Outcome {
+pub(super) async fn demote(machine: Machine, member: String, quorum_check: QuorumCheck) -> Outcome {
     let overview = machine.overview();
     let check = |name| {
         check_replacement_capacity(&overview, name)
             .and_then(|()| check_learner_capacity(&overview, name))
     };
     if overview.has_placement()
-        && caution != Caution::Force
+        && quorum_check != QuorumCheck::Force
         && let Some(row) = overview.machine(&member)
         && let Err(why) = check(row.id.as_str())
     {
         return Ok(AdminReply::Refused(why));
     }
-    machine.root().administer(AdminRequest::Demote { member, caution }).await
+    machine.root().administer(AdminRequest::Demote { member, quorum_check }).await
 }
 
 /// Promotes the node `member` to a voter. If the node's replicas are being moved away for a

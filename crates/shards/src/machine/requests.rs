@@ -54,13 +54,13 @@ type Item = Result<Option<Bytes>, Error>;
 
 /// The receiving end of a shard's response stream. Dropping it cancels the request on the member.
 #[derive(Debug)]
-pub(crate) struct Pieces {
+pub(crate) struct ChunkReceiver {
     items: mpsc::Receiver<Item>,
     resume: Option<oneshot::Sender<()>>,
 }
 
 /// The sending end of a response stream, to which the shard member writes.
-pub(super) struct PieceSender {
+pub(super) struct ChunkSender {
     items: mpsc::Sender<Item>,
     resume: oneshot::Receiver<()>,
 }
@@ -73,7 +73,7 @@ fn stopped() -> Error {
     Error::unknown("the shard's replica has stopped or become unreachable")
 }
 
-impl Pieces {
+impl ChunkReceiver {
     /// Returns the next chunk of the response, or `None` at the end. This method is cancel safe.
     pub(crate) async fn next(&mut self) -> Item {
         self.items.recv().await.unwrap_or_else(|| Err(stopped()))
@@ -89,13 +89,13 @@ impl Pieces {
     }
 }
 
-impl PieceSender {
+impl ChunkSender {
     /// Sends one chunk of the response, after waiting until the previous chunk has been consumed.
     pub(super) async fn put(&self, piece: Bytes) -> Result<(), Error> {
         self.items.send(Ok(Some(piece))).await.map_err(|_| stopped())
     }
 
-    /// Pauses until the requester calls [`Pieces::go_on`]. Must be called at most once.
+    /// Pauses until the requester calls [`ChunkReceiver::go_on`]. Must be called at most once.
     pub(super) async fn wait_for_resume(&mut self) -> Result<(), Error> {
         (&mut self.resume).await.map_err(|_| stopped())
     }
@@ -104,10 +104,10 @@ impl PieceSender {
 impl ShardRequest {
     /// Starts executing the request, and returns the response stream. Must run on the member's
     /// thread. If this returns an error, the requester tries another member.
-    pub(super) fn start(self, env: &Env, node: &Node) -> Result<Pieces, Error> {
+    pub(super) fn start(self, env: &Env, node: &Node) -> Result<ChunkReceiver, Error> {
         let (sender, pieces) = mpsc::channel(1);
         let (resume, resume_receiver) = oneshot::channel();
-        let output = PieceSender { items: sender.clone(), resume: resume_receiver };
+        let output = ChunkSender { items: sender.clone(), resume: resume_receiver };
         let work: Pin<Box<dyn Future<Output = Result<(), Error>>>> = match self {
             Self::Admin(mut request) => {
                 if let AdminRequest::Wait { index, .. } = &mut request {
@@ -155,7 +155,7 @@ impl ShardRequest {
             let working = async { drop(sender.send(work.await.map(|()| None)).await) };
             first(working, sender.closed()).await;
         }));
-        Ok(Pieces { items: pieces, resume: Some(resume) })
+        Ok(ChunkReceiver { items: pieces, resume: Some(resume) })
     }
 }
 
@@ -196,7 +196,7 @@ impl Machine {
         &self,
         shard: ShardId,
         request: ShardRequest,
-    ) -> Option<Pieces> {
+    ) -> Option<ChunkReceiver> {
         let (sender, response) = oneshot::channel();
         self.member(shard).filter(|member| member.serves())?.spawn(move |env, node| {
             // The send fails only if the caller no longer waits for the result.
@@ -211,14 +211,14 @@ impl Machine {
         &self,
         shard: ShardId,
         request: &ShardRequest,
-    ) -> Result<Pieces, Error> {
+    ) -> Result<ChunkReceiver, Error> {
         let connection = self.connect(shard, Some(request)).await?.connection;
         let (sender, pieces) = mpsc::channel(1);
         let (resume, resume_receiver) = oneshot::channel();
         self.0.env.tasks.spawn(Box::pin(async move {
             first(receive_response(connection, &sender, resume_receiver), sender.closed()).await;
         }));
-        Ok(Pieces { items: pieces, resume: Some(resume) })
+        Ok(ChunkReceiver { items: pieces, resume: Some(resume) })
     }
 }
 
@@ -260,7 +260,7 @@ async fn receive_response(
 
 /// Writes the response stream `pieces` to `connection`, and returns when the requester closes the
 /// connection.
-pub(super) async fn send_response(mut connection: Connection, mut pieces: Pieces) {
+pub(super) async fn send_response(mut connection: Connection, mut pieces: ChunkReceiver) {
     let mut is_done = false;
     let ended = poll_fn(|cx| -> Poll<io::Result<()>> {
         while let Some(parts) = connection.receive(cx)? {

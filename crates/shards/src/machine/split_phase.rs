@@ -18,7 +18,7 @@
 use std::sync::Arc;
 
 use quorate_api::shards::Split;
-use quorate_node::shards::{Layout, RequestedSplitOutcome, ShardSplitPhase, SplitReport};
+use quorate_node::shards::{Layout, ShardSplitPhase, SplitDecision, SplitReport};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Phase {
@@ -53,12 +53,12 @@ impl Phase {
     /// Returns the layout that ends `plan`, or `None` if the split cannot end in this phase.
     pub(super) fn final_layout(self, layout: &Layout, plan: &Split) -> Option<Layout> {
         assert_eq!(layout.split.as_ref(), Some(plan), "only the current plan can end");
-        let mut next = Layout { split: None, wish: RequestedSplitOutcome::GoOn, ..layout.clone() };
+        let mut next = Layout { split: None, wish: SplitDecision::GoOn, ..layout.clone() };
         match self {
             Self::Copying | Self::SlotsReleased => return None,
             // After `shard adopt`, the parent may already have taken the slots back, so the child
             // must not be added to the shard map.
-            Self::ChildServing if layout.wish == RequestedSplitOutcome::Adopt => return None,
+            Self::ChildServing if layout.wish == SplitDecision::Adopt => return None,
             Self::ChildServing => {
                 next.map = Arc::new(layout.map.after(plan)?);
                 assert_eq!(next.map.slots(plan.child), Some(&plan.slots));
@@ -93,12 +93,12 @@ mod tests {
             ..Split::default()
         };
         for (phase, wish, shards) in [
-            (Phase::Copying, RequestedSplitOutcome::Cancel, None),
-            (Phase::SlotsReleased, RequestedSplitOutcome::Adopt, None),
-            (Phase::ChildServing, RequestedSplitOutcome::GoOn, Some(1)),
-            (Phase::ChildServing, RequestedSplitOutcome::Cancel, Some(1)),
-            (Phase::ChildServing, RequestedSplitOutcome::Adopt, None),
-            (Phase::Aborted, RequestedSplitOutcome::Adopt, Some(0)),
+            (Phase::Copying, SplitDecision::Cancel, None),
+            (Phase::SlotsReleased, SplitDecision::Adopt, None),
+            (Phase::ChildServing, SplitDecision::GoOn, Some(1)),
+            (Phase::ChildServing, SplitDecision::Cancel, Some(1)),
+            (Phase::ChildServing, SplitDecision::Adopt, None),
+            (Phase::Aborted, SplitDecision::Adopt, Some(0)),
         ] {
             let layout = Layout { split: Some(plan.clone()), wish, ..Layout::default() };
             let next = phase.final_layout(&layout, &plan);

@@ -13,8 +13,8 @@ use quorate_api::shards::{ShardId, Split};
 use quorate_api::status::Role;
 use quorate_api::versioned::first;
 use quorate_api::{AdminReply, Api as _, Error};
-use quorate_node::planted::{self, Planted};
-use quorate_node::shards::{Layout, RequestedSplitOutcome, ShardSplitPhase, SplitReport};
+use quorate_node::planted::{self, PlantedBug};
+use quorate_node::shards::{Layout, ShardSplitPhase, SplitDecision, SplitReport};
 
 use super::Machine;
 use super::split_phase::Phase;
@@ -72,8 +72,8 @@ impl Machine {
     /// cancellation may have been stored and may still take effect.
     pub async fn cancel_split(&self) -> Result<AdminReply, Error> {
         let Some((layout, plan)) = self.current_plan().await? else { return Ok(no_split()) };
-        if layout.wish == RequestedSplitOutcome::GoOn && !self.has_released_slots(&plan) {
-            self.request_abort(&layout, RequestedSplitOutcome::Cancel).await?;
+        if layout.wish == SplitDecision::GoOn && !self.has_released_slots(&plan) {
+            self.request_abort(&layout, SplitDecision::Cancel).await?;
         }
         let has_completed =
             || self.layout().is_some_and(|current| current.made_by.contains(&plan.number));
@@ -99,7 +99,7 @@ impl Machine {
     /// have been stored and may still take effect.
     pub async fn adopt_split(&self) -> Result<AdminReply, Error> {
         let Some((layout, plan)) = self.current_plan().await? else { return Ok(no_split()) };
-        if layout.wish != RequestedSplitOutcome::Adopt {
+        if layout.wish != SplitDecision::Adopt {
             if !self.has_released_slots(&plan) {
                 return Ok(AdminReply::Refused(format!(
                     "as far as this node knows, {} has not handed over any slots yet: cancel the \
@@ -114,7 +114,7 @@ impl Machine {
             }
             // Reverting the split and completing it both compare-and-swap the same layout version,
             // so only one of the two can succeed.
-            self.request_abort(&layout, RequestedSplitOutcome::Adopt).await?;
+            self.request_abort(&layout, SplitDecision::Adopt).await?;
         }
         self.wait_until(|| self.has_plan_ended(&plan)).await?;
         Ok(AdminReply::Done)
@@ -129,11 +129,7 @@ impl Machine {
         self.layout().is_some_and(|layout| layout.split.as_ref() != Some(plan))
     }
 
-    async fn request_abort(
-        &self,
-        layout: &Layout,
-        wish: RequestedSplitOutcome,
-    ) -> Result<(), Error> {
+    async fn request_abort(&self, layout: &Layout, wish: SplitDecision) -> Result<(), Error> {
         let next = Layout { wish, wanted_shards: 0, wanted_prefixes: Vec::new(), ..layout.clone() };
         match self.root().set_layout(next).await? {
             AdminReply::Refused(why) => Err(Error::not_applied(why)),
@@ -189,14 +185,14 @@ impl Machine {
         }
         let next = match phase.final_layout(layout, plan) {
             Some(next) => next,
-            None if planted::is(Planted::SlotsBackAfterTimeout)
+            None if planted::is(PlantedBug::SlotsBackAfterTimeout)
                 && self.has_released_slots(plan) =>
             {
                 self.0.env.clock.sleep(ADOPTION_GRACE_PERIOD).await;
-                if layout.wish == RequestedSplitOutcome::Adopt {
+                if layout.wish == SplitDecision::Adopt {
                     return false;
                 }
-                Layout { wish: RequestedSplitOutcome::Adopt, ..layout.clone() }
+                Layout { wish: SplitDecision::Adopt, ..layout.clone() }
             }
             None => return false,
         };

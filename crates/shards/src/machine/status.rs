@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use quorate_api::Status;
 use quorate_api::counters::add_counters;
-use quorate_api::placement::{LayoutStatus, MachineLoad, Wanted};
+use quorate_api::placement::{DesiredRole, LayoutStatus, ReportedLoad};
 use quorate_api::shards::{ShardId, ShardStatus};
 use quorate_api::status::Role;
 use quorate_node::Node;
@@ -72,7 +72,7 @@ impl Machine {
             namespace,
             prefixes: map.namespaces().prefixes_of(namespace),
             is_whole: !map.namespaces().is_spread(namespace),
-            is_moving: own.is_some() && (is_incoming || wanted == Some(Wanted::Nothing)),
+            is_moving: own.is_some() && (is_incoming || wanted == Some(DesiredRole::Nothing)),
             recent_commands: own.as_ref().map(recent).unwrap_or_default(),
             client_node: self.client_node(&overview.root, shard).map(str::to_owned),
             member: own,
@@ -105,10 +105,10 @@ impl Machine {
     }
 
     /// Returns this node's resource usage, for the report to the root group's leader.
-    pub(super) fn load(&self, root: &Status) -> MachineLoad {
+    pub(super) fn load(&self, root: &Status) -> ReportedLoad {
         let members = Vec::from_iter(self.members().iter().map(Member::status));
         let root_bytes = root.engine_memory_bytes;
-        MachineLoad {
+        ReportedLoad {
             name: root.id.clone(),
             shards: self.directory_count() as u64,
             memory_bytes: root_bytes
@@ -119,7 +119,7 @@ impl Machine {
                 .iter()
                 .filter_map(|status| Some(status.snapshot_arriving?.0))
                 .sum(),
-            ..MachineLoad::default()
+            ..ReportedLoad::default()
         }
     }
 

@@ -6,10 +6,10 @@
 //! change, so the quorum size stays constant.
 
 use quorate_api::limits::VOTERS_MAX;
-use quorate_api::placement::Wanted;
+use quorate_api::placement::DesiredRole;
 use quorate_api::shards::ShardId;
 use quorate_api::status::{MemberStatus, Wish};
-use quorate_node::planted::{self, Planted};
+use quorate_node::planted::{self, PlantedBug};
 use quorate_node::shards::ShardReport;
 
 use super::overview::{ClusterOverview, has_or_gets_vote};
@@ -30,7 +30,7 @@ pub(super) enum Step {
 }
 
 /// Compares a shard's actual membership with the membership that the root group specifies.
-struct Comparison<'a> {
+struct MembershipDiff<'a> {
     overview: &'a ClusterOverview,
     shard: ShardId,
     report: &'a ShardReport,
@@ -51,17 +51,17 @@ pub(super) fn next_step<'a>(
     let rows = &report.status.members;
     let voters = rows.iter().filter(|row| row.voter).count();
     let wanted_voters = overview.voters(shard).len();
-    let comparison = Comparison { overview, shard, report, voters, wanted_voters };
+    let comparison = MembershipDiff { overview, shard, report, voters, wanted_voters };
     let steps = rows.iter().filter_map(|row| comparison.step_for(row));
     // Prefer a change that cannot endanger the quorum. The shard may reject a riskier change, which
     // would then block the other changes.
     steps.min_by_key(|(_, row)| (row.voter, comparison.is_healthy(row), row.leader))
 }
 
-impl<'a> Comparison<'a> {
+impl<'a> MembershipDiff<'a> {
     /// Returns the role that the member `row` should have in the shard, or `None` if the member's
     /// node has left the cluster.
-    fn wanted(&self, row: &MemberStatus) -> Option<Wanted> {
+    fn wanted(&self, row: &MemberStatus) -> Option<DesiredRole> {
         Some(self.overview.wanted(self.overview.machine(&row.id)?, self.shard))
     }
 
@@ -71,17 +71,17 @@ impl<'a> Comparison<'a> {
 
     fn step_for(&self, row: &'a MemberStatus) -> Option<(Step, &'a MemberStatus)> {
         let has_surplus =
-            self.voters > self.wanted_voters || planted::is(Planted::MoveTakesVoteFirst);
+            self.voters > self.wanted_voters || planted::is(PlantedBug::MoveTakesVoteFirst);
         let cannot_leave = row.silent_ms >= UNREACHABLE_MS || self.report.stalled.contains(&row.id);
         let step = match self.wanted(row) {
             None => Some(Step::Remove),
-            Some(Wanted::Voter) if row.voter => None,
-            Some(Wanted::Voter) => return self.step_for_future_voter(row),
-            Some(_) if row.voter && planted::is(Planted::ShardsKeepVotes) => None,
+            Some(DesiredRole::Voter) if row.voter => None,
+            Some(DesiredRole::Voter) => return self.step_for_future_voter(row),
+            Some(_) if row.voter && planted::is(PlantedBug::ShardsKeepVotes) => None,
             Some(_) if row.voter => has_surplus.then_some(Step::Demote),
             Some(_) if row.wish == Wish::Vote => Some(Step::Demote),
-            Some(Wanted::Nothing) => cannot_leave.then_some(Step::Remove),
-            Some(Wanted::Learner) => None,
+            Some(DesiredRole::Nothing) => cannot_leave.then_some(Step::Remove),
+            Some(DesiredRole::Learner) => None,
         };
         Some((step?, row))
     }
@@ -92,8 +92,8 @@ impl<'a> Comparison<'a> {
         let others = rows.filter(|row| row.node != new.node && has_or_gets_vote(row)).count();
         // A sole voter is the leader, and needs a second voter to transfer its leadership to.
         let can_swap = self.voters > 1
-            && !planted::is(Planted::ShardsKeepVotes)
-            && !planted::is(Planted::ShardPromotesFirst);
+            && !planted::is(PlantedBug::ShardsKeepVotes)
+            && !planted::is(PlantedBug::ShardPromotesFirst);
         let replaced = self
             .voter_replaced_by(new)
             .filter(|old| can_swap && (others >= self.wanted_voters || !self.is_healthy(old)));
@@ -119,7 +119,7 @@ impl<'a> Comparison<'a> {
             })
         };
         let rows = self.report.status.members.iter();
-        let outgoing = rows.filter(|row| row.voter && self.wanted(row) != Some(Wanted::Voter));
+        let outgoing = rows.filter(|row| row.voter && self.wanted(row) != Some(DesiredRole::Voter));
         outgoing.min_by_key(|old| {
             (self.is_healthy(old), zone(old) != zone(new), !is_planned(old), old.leader)
         })

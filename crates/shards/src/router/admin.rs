@@ -4,7 +4,7 @@ use std::future::poll_fn;
 use std::task::Poll;
 use std::time::Duration;
 
-use quorate_api::api::Administering;
+use quorate_api::api::AdminFuture;
 use quorate_api::shards::ShardId;
 use quorate_api::{AdminReply, AdminRequest, Api, Error, Status};
 use quorate_env::Env;
@@ -18,7 +18,7 @@ type Outcome = Result<AdminReply, Error>;
 const WAIT_STEP: Duration = Duration::from_secs(1);
 
 /// Runs `requests` concurrently, and returns their results in order of completion.
-async fn join_all(mut requests: Vec<Administering>) -> Vec<Outcome> {
+async fn join_all(mut requests: Vec<AdminFuture>) -> Vec<Outcome> {
     let mut outcomes = Vec::new();
     poll_fn(|cx| {
         requests.retain_mut(|request| match request.as_mut().poll(cx) {
@@ -62,7 +62,7 @@ pub(super) fn wait(
     index: u64,
     replicas: u64,
     timeout_ms: u64,
-) -> Administering {
+) -> AdminFuture {
     let deadline = (timeout_ms > 0).then(|| env.clock.now() + Duration::from_millis(timeout_ms));
     let mut requests =
         vec![machine.root().administer(AdminRequest::Wait { index, replicas, timeout_ms })];
@@ -116,7 +116,7 @@ pub(super) fn wait(
 
 /// Sends `SCRIPT KILL` to every group, and succeeds if any group has killed a script. Otherwise an
 /// error from a group that could not respond takes precedence over a negative reply.
-pub(super) fn kill_script(machine: &Machine) -> Administering {
+pub(super) fn kill_script(machine: &Machine) -> AdminFuture {
     let mut requests = vec![machine.root().administer(AdminRequest::KillScript)];
     for shard in shards(machine) {
         let machine = machine.clone();

@@ -13,7 +13,7 @@ use quorate_api::{Answer, Error};
 
 use super::backlog::Phase;
 use super::client::{Client, position_of};
-use super::exchange::Caller;
+use super::exchange::SessionSettings;
 use super::part::State;
 use super::routes::{ROOT_UPSTREAM, Routes};
 use super::saved_request::{SavedRequest, Work};
@@ -71,7 +71,8 @@ impl Client {
             Request::Command(call) => routes.buffer_pool.save(&call.as_call()),
             Request::Transaction(transaction) => Work::Transaction(Box::new(transaction)),
         };
-        let caller = Rc::new(Caller { consistency, acl_version: Some(acl_version), sender });
+        let caller =
+            Rc::new(SessionSettings { consistency, acl_version: Some(acl_version), sender });
         let tracked = self.keys_to_track(&work);
         let saved = SavedRequest { work, caller, tracked, blocked: None };
         let parts = Submission::without_request(State::Sent(ROOT_UPSTREAM)).parts;

@@ -8,16 +8,16 @@ use quorate_api::command::Timeout;
 use quorate_api::delivery::Recipient;
 use quorate_api::{Args, OwnedArgs, Spec};
 use quorate_env::Mono;
-use quorate_keyspace::{Patience, blocked_on};
+use quorate_keyspace::{BlockTimeout, blocked_on};
 
-use super::exchange::Waiting;
+use super::exchange::WaitState;
 
-pub(super) struct Blocked {
+pub(super) struct BlockedCommand {
     /// When the blocking command times out, or `None` if it waits indefinitely.
     deadline: Option<Mono>,
     /// The last wait status that a member reported for the command. Once the command has blocked,
     /// the status never returns to `No`.
-    pub(super) waiting: Waiting,
+    pub(super) waiting: WaitState,
     /// For `XREAD`: the stream IDs after which the command waits, with `$` resolved to a concrete
     /// ID.
     pub(super) ids: Option<OwnedArgs>,
@@ -30,13 +30,13 @@ pub(super) struct Blocked {
     pub(super) recipient: Option<Arc<dyn Recipient>>,
 }
 
-impl Blocked {
+impl BlockedCommand {
     pub(super) fn new(spec: &Spec, args: Args<'_>, now: Mono) -> Self {
-        let patience = blocked_on(spec, args).map_or(Patience::Forever, |it| it.patience);
+        let patience = blocked_on(spec, args).map_or(BlockTimeout::Forever, |it| it.patience);
         let deadline = patience.ends(now.0).map(Mono);
         Self {
             deadline,
-            waiting: Waiting::No,
+            waiting: WaitState::No,
             ids: None,
             is_cancelled: false,
             is_recalled: false,
@@ -49,7 +49,7 @@ impl Blocked {
     /// passed.
     pub(super) fn has_expired(&self, now: Mono) -> bool {
         self.is_cancelled
-            || (self.waiting != Waiting::No
+            || (self.waiting != WaitState::No
                 && self.deadline.is_some_and(|deadline| deadline <= now))
     }
 
@@ -99,7 +99,7 @@ mod tests {
             ),
         ] {
             let call = OwnedCall::new(line.split(' ')).unwrap();
-            let mut blocked = Blocked::new(call.spec, call.args.as_args(), Mono::default());
+            let mut blocked = BlockedCommand::new(call.spec, call.args.as_args(), Mono::default());
             blocked.ids = ids.map(|ids| OwnedArgs::new(ids.split(' ')));
             let args =
                 blocked.args(call.spec, call.args.as_args(), Mono(Duration::from_millis(1500)));

@@ -12,11 +12,11 @@ use std::task::{Context, Poll, Waker};
 use quorate_api::scope::FullScope;
 use quorate_api::shards::ShardId;
 use quorate_api::{Error, OwnedArgs, Reply};
-use quorate_node::planted::{self, Planted};
+use quorate_node::planted::{self, PlantedBug};
 
 use super::backlog::{Backlog, Phase};
-use super::exchange::{BoxedRequest, Response, SessionId, Waiting};
-use super::part::{Part, PartScope, Side, State};
+use super::exchange::{BoxedRequest, Response, SessionId, WaitState};
+use super::part::{Part, PartScope, SplitSide, State};
 use super::planted::misroute;
 use super::read_pipeline::ReadPipeline;
 use super::routes::{ROOT_UPSTREAM, Routes, UpstreamId};
@@ -112,7 +112,7 @@ impl Client {
                     continue;
                 }
             };
-            if part.side == Side::Both {
+            if part.side == SplitSide::Both {
                 self.backlog.enter(part.shard, Phase::Draining);
             }
             if is_plain_write && part.shard != ShardId::ROOT {
@@ -280,11 +280,11 @@ impl Client {
         &mut self,
         routes: &mut Routes,
         upstream: UpstreamId,
-        waiting: Waiting,
+        waiting: WaitState,
         ids: Option<OwnedArgs>,
     ) {
         let Some(submission) = self.blocking() else { return };
-        if waiting == Waiting::No {
+        if waiting == WaitState::No {
             return;
         }
         let Some(&Part { state: State::Sent(sent_on), .. }) = submission.parts.all().first() else {
@@ -330,7 +330,7 @@ impl Client {
     pub(super) fn is_waiting(&mut self) -> bool {
         self.blocking()
             .and_then(Submission::blocked)
-            .is_some_and(|blocked| blocked.waiting != Waiting::No)
+            .is_some_and(|blocked| blocked.waiting != WaitState::No)
             || self.sessions.root.as_ref().is_some_and(|root| root.is_waiting())
     }
 
@@ -342,7 +342,7 @@ impl Client {
             Some(State::Sent(ROOT_UPSTREAM)) => {
                 self.sessions.root.as_ref().is_some_and(|root| root.may_be_served())
             }
-            Some(State::Sent(_)) => waiting != Some(Waiting::Unserved),
+            Some(State::Sent(_)) => waiting != Some(WaitState::Unserved),
             Some(State::Answered(_)) | None => true,
         }
     }
@@ -418,13 +418,13 @@ impl Client {
         let is_new = self
             .blocking()
             .and_then(Submission::blocked)
-            .is_some_and(|blocked| blocked.waiting == Waiting::No);
+            .is_some_and(|blocked| blocked.waiting == WaitState::No);
         if is_new
             && let Some(root) = &self.sessions.root
             && root.is_waiting()
         {
             let ids = root.awaited_ids();
-            self.on_wait_status(routes, ROOT_UPSTREAM, Waiting::MayBeServed, ids);
+            self.on_wait_status(routes, ROOT_UPSTREAM, WaitState::MayBeServed, ids);
         }
     }
 
@@ -436,7 +436,7 @@ impl Client {
             let submission = self.queue.get(index).filter(|submission| submission.is_answered())?;
             Some(submission.parts.all().first()?.shard)
         };
-        if planted::is(Planted::AnswersOvertake)
+        if planted::is(PlantedBug::AnswersOvertake)
             && shard(0).zip(shard(1)).is_some_and(|(one, two)| one != two)
         {
             self.queue.swap(0, 1);

@@ -10,7 +10,7 @@ use quorate_api::shards::ShardId;
 
 use super::backlog::Phase;
 use super::client::{Client, discard};
-use super::exchange::{Batch, BoxedRequest, Event, Exchange, Request, SessionId, Waiting};
+use super::exchange::{Batch, BoxedRequest, Event, Exchange, Request, SessionId, WaitState};
 use super::layout::Layout;
 use super::planted::forget_new_namespace;
 use super::routes::{Routes, Upstream, UpstreamId};
@@ -280,7 +280,7 @@ impl ClientTable {
                 client.wake();
             }
             Some(Event::Resolved(ids)) => {
-                client.on_wait_status(routes, upstream, Waiting::MayBeServed, Some(ids));
+                client.on_wait_status(routes, upstream, WaitState::MayBeServed, Some(ids));
             }
             Some(Event::Invalidation(keys, _reservation)) => client.invalidate(keys),
             Some(Event::Retired | Event::Probe(_) | Event::Disconnect) | None => {}

@@ -10,7 +10,7 @@ use quorate_api::scope::{FullScope, Scope};
 use quorate_api::{Args, Call, OwnedArgs, OwnedCall, Reply, Spec, Transaction};
 
 use super::layout::Layout;
-use super::part::{Part, PartScope, Side, first_slot_of};
+use super::part::{Part, PartScope, SplitSide, first_slot_of};
 use super::saved_request::Work;
 
 /// A key of a request.
@@ -55,7 +55,7 @@ pub(super) fn parts(layout: &Rc<Layout>, keys: &[Key<'_>]) -> Vec<Part> {
         positions.push(position);
     }
     let part = |((_, _, moves), (scope, positions))| {
-        let side = if moves { Side::Child } else { Side::Parent };
+        let side = if moves { SplitSide::Child } else { SplitSide::Parent };
         Part::for_scope(layout, scope, |_| side).with_keys(positions)
     };
     groups.into_iter().map(part).collect()

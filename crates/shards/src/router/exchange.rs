@@ -35,7 +35,7 @@ pub(super) struct SessionId {
 /// The session settings that apply to a client's subsequent requests: the read consistency, the ACL
 /// version under which they were authorized, and the client's identity for the audit log.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Caller {
+pub(super) struct SessionSettings {
     pub(super) consistency: Option<Consistency>,
     pub(super) acl_version: Option<AclVersion>,
     pub(super) sender: Option<Sender>,
@@ -59,7 +59,7 @@ pub(super) enum Request {
 #[derive(Debug)]
 pub(super) enum BoxedRequest {
     /// Updates the session's settings on the member. Opens the session if it is not open yet.
-    Caller(Caller),
+    Caller(SessionSettings),
     /// A command with an idempotency key.
     Call(FullScope, OwnedCall),
     Transact(FullScope, Transaction),
@@ -122,7 +122,7 @@ impl From<Answer> for Response {
 
 /// Whether a session's blocking command, such as `BLPOP`, is waiting for data.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) enum Waiting {
+pub(super) enum WaitState {
     #[default]
     No,
     /// The command is blocked, but the shard may already have popped an element for it.
@@ -136,7 +136,7 @@ pub(super) enum Waiting {
 #[derive(Debug)]
 pub(super) enum Event {
     Answer(Response),
-    Waiting(Waiting),
+    Waiting(WaitState),
     /// Invalidates the listed keys in the client's cache, or all keys if the list is `None`.
     Invalidation(Option<Vec<Bytes>>, Reservation),
     /// The stream IDs after which the session's blocked `XREAD` waits. A retry uses these IDs,
@@ -264,12 +264,12 @@ impl Drop for Exchange {
 
 /// The exchanges that have [gathered](State::gathered) batches.
 #[derive(Default)]
-pub(super) struct Gathered {
+pub(super) struct PendingExchanges {
     /// Each exchange, with its shard if the member is local.
     pub(super) exchanges: Vec<(Option<ShardId>, Arc<Exchange>)>,
 }
 
-impl Gathered {
+impl PendingExchanges {
     /// Hands the gathered batches to the members. Of a local member's relays, only one is woken
     /// from here. That relay wakes the others, so that the member writes all batches as one entry.
     pub(super) fn release(mut self) {
@@ -306,7 +306,7 @@ impl State {
 /// A waker that makes the relay poll one session. Also counts the session's unread bytes, so that
 /// the relay can apply backpressure to a slow client.
 #[derive(Debug)]
-pub(super) struct Signal {
+pub(super) struct SessionWaker {
     index: usize,
     /// A weak reference, because events queued in the exchange refer to this signal. A strong
     /// reference would form a cycle, and leak an exchange that closes with queued events.
@@ -318,7 +318,7 @@ pub(super) struct Signal {
     is_paused: AtomicBool,
 }
 
-impl Signal {
+impl SessionWaker {
     pub(super) fn new(exchange: &Arc<Exchange>, index: usize) -> Arc<Self> {
         Arc::new(Self {
             index,
@@ -364,7 +364,7 @@ impl Signal {
     }
 }
 
-impl Wake for Signal {
+impl Wake for SessionWaker {
     fn wake(self: Arc<Self>) {
         self.wake_by_ref();
     }
@@ -382,7 +382,7 @@ impl Wake for Signal {
 /// Dropping the guard may lock the exchange, so never drop it while holding that lock.
 #[derive(Debug)]
 pub(super) struct Reservation {
-    signal: Arc<Signal>,
+    signal: Arc<SessionWaker>,
     pub(super) bytes: usize,
     /// The response belongs to a read, so the client's node may replace the response with an error
     /// if the node is at its memory limit.
@@ -421,9 +421,9 @@ mod tests {
     use super::*;
 
     #[derive(Default)]
-    struct Woken(AtomicBool);
+    struct WakeFlag(AtomicBool);
 
-    impl Wake for Woken {
+    impl Wake for WakeFlag {
         fn wake(self: Arc<Self>) {
             self.0.store(true, Ordering::Relaxed);
         }
@@ -432,10 +432,10 @@ mod tests {
     #[test]
     fn a_release_does_not_depend_on_a_relay_that_it_cannot_wake() {
         let [sleeping, starting] = [(); 2].map(|()| Arc::new(Exchange::new(Account::default())));
-        let woken = Arc::new(Woken::default());
+        let woken = Arc::new(WakeFlag::default());
         sleeping.lock().relay_waker = Some(Waker::from(Arc::clone(&woken)));
         let exchanges = [&sleeping, &starting].map(|it| (Some(ShardId(1)), Arc::clone(it)));
-        Gathered { exchanges: exchanges.to_vec() }.release();
+        PendingExchanges { exchanges: exchanges.to_vec() }.release();
         assert!(woken.0.load(Ordering::Relaxed));
     }
 }

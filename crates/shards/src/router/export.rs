@@ -5,7 +5,7 @@
 //! therefore reported before the first byte is sent, and all views are from nearly the same time.
 
 use bytes::Bytes;
-use quorate_api::backup::Export;
+use quorate_api::backup::ExportOptions;
 use quorate_api::shards::ShardId;
 use quorate_api::{Backup, Consistency, Error};
 use quorate_env::Env;
@@ -14,7 +14,7 @@ use tokio::sync::mpsc::{self, Receiver, Sender};
 
 use crate::Machine;
 use crate::machine::backups::in_group;
-use crate::machine::requests::Pieces;
+use crate::machine::requests::ChunkReceiver;
 
 fn stopped() -> Error {
     Error::not_applied("the node has stopped")
@@ -23,7 +23,7 @@ fn stopped() -> Error {
 /// A stream of the remaining chunks of one group's RDB file. The first chunk has already been read.
 enum File {
     Root(Receiver<Result<Bytes, Error>>),
-    Shard(ShardId, Pieces),
+    Shard(ShardId, ChunkReceiver),
 }
 
 impl File {
@@ -42,7 +42,7 @@ impl File {
 pub(super) async fn export(
     env: Env,
     machine: Machine,
-    export: Export,
+    export: ExportOptions,
     consistency: Consistency,
 ) -> Result<Backup, Error> {
     let freezing = machine.between_splits(async || {

@@ -21,8 +21,8 @@ use tokio::sync::{mpsc, oneshot, watch};
 use super::exchange::Exchange;
 use super::group::RootServices;
 use super::session::RoutedSession;
-use super::shard_access::{Connecting, Host, Local, ShardAccess};
-use super::shared::{NodeWide, RECHECK_INTERVAL, Shared};
+use super::shard_access::{ConnectFuture, Host, LocalMember, ShardAccess};
+use super::shared::{NodeState, RECHECK_INTERVAL, RouterState};
 use super::{Clients, relay, remote};
 use crate::Machine;
 
@@ -33,7 +33,7 @@ type Job = Box<dyn FnOnce(&Host) + Send>;
 /// data that the shard no longer owns.
 struct View {
     layout: Option<Arc<Layout>>,
-    members: Vec<(ShardId, Local)>,
+    members: Vec<(ShardId, LocalMember)>,
     caches: Arc<PrefixSet>,
     format: u64,
 }
@@ -61,7 +61,7 @@ pub struct MainThread {
     route_changes: watch::Sender<()>,
     /// The jobs for the main thread: at most a few for each shard, and large values to be freed.
     jobs: mpsc::UnboundedSender<Job>,
-    node_wide: NodeWide,
+    node_wide: NodeState,
     request_timeout: Duration,
     consistency: Consistency,
 }
@@ -138,22 +138,25 @@ impl ShardAccess for MainThread {
         self.route_changes.subscribe()
     }
 
-    fn local(&self, shard: ShardId) -> Local {
+    fn local(&self, shard: ShardId) -> LocalMember {
         let view = self.view.borrow();
-        view.members.iter().find(|(id, _)| *id == shard).map_or(Local::None, |(_, local)| *local)
+        view.members
+            .iter()
+            .find(|(id, _)| *id == shard)
+            .map_or(LocalMember::None, |(_, local)| *local)
     }
 
     fn relay(&self, shard: ShardId, exchange: Arc<Exchange>) {
         self.run(move |host| match shard {
             ShardId::ROOT => relay::start_here(&host.env, &host.machine, exchange),
-            _ if host.local(shard) == Local::Serving => host.relay(shard, exchange),
+            _ if host.local(shard) == LocalMember::Serving => host.relay(shard, exchange),
             // This thread's view of the local members was outdated. Closing the exchange makes the
             // router retry the queued requests.
             _ => exchange.end(),
         });
     }
 
-    fn connect(&self, shard: ShardId, unread_bytes: Account) -> Connecting {
+    fn connect(&self, shard: ShardId, unread_bytes: Account) -> ConnectFuture {
         let (sender, link) = oneshot::channel();
         self.run(move |host| {
             let machine = host.machine.clone();
@@ -195,7 +198,7 @@ impl RootServices for MainThread {
 
 /// Routes the data commands of one front thread.
 pub struct FrontRouter {
-    shared: Rc<Shared>,
+    shared: Rc<RouterState>,
     main_thread: Rc<MainThread>,
 }
 
@@ -210,7 +213,7 @@ impl FrontRouter {
     pub fn start(main_thread: MainThread) -> Self {
         let main_thread = Rc::new(main_thread);
         let MainThread { env, node_wide, .. } = &*main_thread;
-        let shared = Shared::for_front(env, Rc::<MainThread>::clone(&main_thread), node_wide);
+        let shared = RouterState::for_front(env, Rc::<MainThread>::clone(&main_thread), node_wide);
         shared.start(Rc::<MainThread>::clone(&main_thread));
         Self { shared, main_thread }
     }

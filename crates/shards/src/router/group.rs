@@ -5,10 +5,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_api::buffers::Pool;
-use quorate_api::functions::Running;
+use quorate_api::functions::RunningFunction;
 use quorate_api::prefix::PrefixSet;
 use quorate_api::scope::ScopedSession;
-use quorate_api::tracking::TrackingFigures;
+use quorate_api::tracking::TrackingStats;
 use quorate_api::{Api, Consistency};
 use quorate_node::Node;
 
@@ -16,8 +16,8 @@ use quorate_node::Node;
 /// without waiting for the member's thread.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Report {
-    pub(super) tracking: TrackingFigures,
-    pub(super) running: Option<Running>,
+    pub(super) tracking: TrackingStats,
+    pub(super) running: Option<RunningFunction>,
     /// The root group revision up to which the shard has copied all users, functions and settings.
     pub(super) copied_revision: u64,
     /// The applied index of a local member.

@@ -8,7 +8,7 @@
 use std::future::poll_fn;
 use std::rc::Rc;
 
-use quorate_api::scope::Need;
+use quorate_api::scope::DataAccess;
 use quorate_api::search::index_exists;
 use quorate_api::shards::ShardId;
 use quorate_api::{
@@ -19,11 +19,11 @@ use tokio::sync::oneshot;
 use super::exchange::Response;
 use super::saved_request::{SavedRequest, Work};
 use super::session::RoutedSession;
-use super::shared::Shared;
+use super::shared::RouterState;
 
 /// Starts the creation in its own task, which completes even if the client disconnects.
 pub(super) fn start(
-    shared: &Rc<Shared>,
+    shared: &Rc<RouterState>,
     request: SavedRequest,
 ) -> impl Future<Output = Response> + use<> {
     let (sender, receiver) = oneshot::channel();
@@ -38,7 +38,7 @@ pub(super) fn start(
     }
 }
 
-async fn create(shared: &Rc<Shared>, request: SavedRequest) -> Answer {
+async fn create(shared: &Rc<RouterState>, request: SavedRequest) -> Answer {
     let Work::Command(command) = &request.work else { unreachable!("FT.CREATE is a command") };
     let call = command.as_call();
     let mut session = RoutedSession::open(shared);
@@ -84,17 +84,17 @@ async fn count_indexes(session: &mut RoutedSession, creation: &Call<'_>) -> Resu
 }
 
 /// Returns the shard that stores the documents of the index that `creation` defines.
-fn own_shard(shared: &Shared, creation: &Call<'_>) -> Option<ShardId> {
+fn own_shard(shared: &RouterState, creation: &Call<'_>) -> Option<ShardId> {
     let layout = Rc::clone(&shared.table.borrow().routes.layout);
     match layout.map.namespaces().need(creation.db, creation.spec, creation.args) {
-        Ok(Need::One(scope)) => Some(layout.map.shard_of_scope(scope)),
+        Ok(DataAccess::One(scope)) => Some(layout.map.shard_of_scope(scope)),
         _ => None,
     }
 }
 
 /// Returns whether the shard that would execute `creation` may have an index of that name.
 async fn is_in_own_shard(
-    shared: &Shared,
+    shared: &RouterState,
     session: &mut RoutedSession,
     creation: &Call<'_>,
 ) -> bool {
@@ -107,7 +107,11 @@ async fn is_in_own_shard(
 }
 
 /// Drops the index that `creation` has created, but not the other shard's index of the same name.
-async fn withdraw(shared: &Shared, session: &mut RoutedSession, creation: &Call<'_>) -> Answer {
+async fn withdraw(
+    shared: &RouterState,
+    session: &mut RoutedSession,
+    creation: &Call<'_>,
+) -> Answer {
     if let Some(shard) = own_shard(shared, creation) {
         let drop = internal_call(CommandId::FtDropindex, creation.db, creation.args.get(1));
         session.submit_to(shard, drop.as_call());

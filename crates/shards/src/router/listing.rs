@@ -8,13 +8,13 @@ use quorate_api::{Args, Reply};
 use super::scatter_gather::into_array;
 
 /// The `KV.LIST` arguments that are needed to merge the shards' pages.
-pub(super) struct Listing {
+pub(super) struct ListOptions {
     prefix_bytes: usize,
     separator: Vec<u8>,
     limit: usize,
 }
 
-impl Listing {
+impl ListOptions {
     pub(super) fn parse(args: Args<'_>) -> Self {
         // An invalid limit needs no error here, because the shards reject the command.
         let limit = str::from_utf8(args.at(5)).ok().and_then(|text| text.parse().ok());
@@ -109,7 +109,8 @@ mod tests {
 
     #[test]
     fn a_merged_page_skips_nothing_and_the_next_one_repeats_nothing() {
-        let listing = Listing::parse(OwnedArgs::new(["KV.LIST", "", "/", "*", "*", "3"]).as_args());
+        let listing =
+            ListOptions::parse(OwnedArgs::new(["KV.LIST", "", "/", "*", "*", "3"]).as_args());
         let cases = [
             (["a d/ >", "b d/ >"], "a b d/ >"),
             (["a c >", "b d >"], "a b c > c"),

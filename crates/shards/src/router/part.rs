@@ -30,7 +30,7 @@ pub(super) enum PartScope {
 
 /// Which shard owns a part's keys after the planned split.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Side {
+pub(super) enum SplitSide {
     /// The keys stay in their shard, which accepts the part before and after the split.
     Parent,
     /// The keys move to the new shard. After the split, the parent rejects the part.
@@ -65,7 +65,7 @@ pub(super) struct Part {
     /// The layout with which the part was routed. `None` if that layout assigns keys by hash slots
     /// only and has no planned split.
     pub(super) routed_with: Option<Rc<Layout>>,
-    pub(super) side: Side,
+    pub(super) side: SplitSide,
     pub(super) state: State,
     /// The routing table version when the part was last sent. A rejected part is retried only after
     /// the version has changed.
@@ -95,7 +95,7 @@ impl Part {
             shard,
             target,
             routed_with: None,
-            side: Side::Parent,
+            side: SplitSide::Parent,
             state: State::Held,
             routes_version: 0,
             forbids_stale_read: false,
@@ -117,7 +117,7 @@ impl Part {
     pub(super) fn for_shard(layout: &Rc<Layout>, shard: ShardId) -> Self {
         let mut part = Self::new(shard, PartScope::Shard(Rc::clone(layout)));
         if !layout.is_plain {
-            part.qualify(layout, |_| Side::Both);
+            part.qualify(layout, |_| SplitSide::Both);
         }
         part
     }
@@ -133,7 +133,7 @@ impl Part {
     pub(super) fn for_scope(
         layout: &Rc<Layout>,
         scope: FullScope,
-        side: impl FnOnce(&NewNamespace) -> Side,
+        side: impl FnOnce(&NewNamespace) -> SplitSide,
     ) -> Self {
         let mut part = Self::new(layout.map.shard_of_scope(scope), PartScope::One(scope));
         if !layout.is_plain {
@@ -144,7 +144,7 @@ impl Part {
 
     /// Sets the part's side, and the newest version of its shard for which the part is correct.
     #[inline]
-    fn qualify(&mut self, layout: &Rc<Layout>, side: impl FnOnce(&NewNamespace) -> Side) {
+    fn qualify(&mut self, layout: &Rc<Layout>, side: impl FnOnce(&NewNamespace) -> SplitSide) {
         self.routed_with = Some(Rc::clone(layout));
         let mut version = layout.map.version_of(self.shard);
         match (layout.split_of(self.shard), &layout.new_namespace) {
@@ -152,7 +152,7 @@ impl Part {
             (Some(split), None) => self.side = self.side_by_slots(layout, split),
             (Some(_), Some(new)) => {
                 self.side = side(new);
-                if self.side == Side::Parent {
+                if self.side == SplitSide::Parent {
                     version = new.version;
                 }
             }
@@ -164,16 +164,20 @@ impl Part {
 
     /// Returns the part's side in `split`, which divides the part's shard by slots.
     #[cold]
-    fn side_by_slots(&self, layout: &Layout, split: &Split) -> Side {
-        let Some(FullScope { scope, namespace, .. }) = self.scope() else { return Side::Parent };
+    fn side_by_slots(&self, layout: &Layout, split: &Split) -> SplitSide {
+        let Some(FullScope { scope, namespace, .. }) = self.scope() else {
+            return SplitSide::Parent;
+        };
         match scope {
-            Scope::Shard { .. } => Side::Both,
+            Scope::Shard { .. } => SplitSide::Both,
             Scope::Slots { first, last } if layout.range_at(namespace, first).last < last => {
-                Side::Both
+                SplitSide::Both
             }
-            Scope::Slots { first, .. } if split.slots.contains(first) => Side::Child,
+            Scope::Slots { first, .. } if split.slots.contains(first) => SplitSide::Child,
             // A whole namespace loses slots, so its shard rejects all later requests as well.
-            Scope::Slots { .. } | Scope::Whole | Scope::Databases | Scope::Root => Side::Parent,
+            Scope::Slots { .. } | Scope::Whole | Scope::Databases | Scope::Root => {
+                SplitSide::Parent
+            }
         }
     }
 
@@ -233,7 +237,7 @@ impl Part {
             Some(_) => false,
             None => true,
         };
-        self.routes_version != 0 && (is_indivisible || self.side == Side::Child)
+        self.routes_version != 0 && (is_indivisible || self.side == SplitSide::Child)
     }
 
     /// Stops the part's unread response from pausing the shard's later responses. Returns the size

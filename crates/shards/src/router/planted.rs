@@ -3,7 +3,7 @@
 
 use quorate_api::CommandId;
 use quorate_api::shards::ShardId;
-use quorate_node::planted::{Planted, is};
+use quorate_node::planted::{PlantedBug, is};
 
 use super::exchange::{Request, SessionId};
 use super::layout::Layout;
@@ -16,7 +16,11 @@ const MISROUTED_ONE_IN: u64 = 12;
 /// bug.
 #[inline(always)]
 pub(super) fn misroute(routes: &Routes, shard: ShardId) -> ShardId {
-    let bugs = [Planted::Misroutes, Planted::MisroutedWriteApplied, Planted::MisroutedReadAnswered];
+    let bugs = [
+        PlantedBug::Misroutes,
+        PlantedBug::MisroutedWriteApplied,
+        PlantedBug::MisroutedReadAnswered,
+    ];
     if bugs.into_iter().any(is)
         && shard != ShardId::ROOT
         && routes.env.rng.below(MISROUTED_ONE_IN) == 0
@@ -33,7 +37,7 @@ pub(super) fn misroute(routes: &Routes, shard: ShardId) -> ShardId {
 /// not wait for the drain of its parent.
 #[inline(always)]
 pub(super) fn forget_new_namespace(changed: &mut Vec<ShardId>, before: &Layout) {
-    if is(Planted::RetryOvertakesInNamespace) && before.new_namespace.is_some() {
+    if is(PlantedBug::RetryOvertakesInNamespace) && before.new_namespace.is_some() {
         changed.retain(|shard| before.map.owner(*shard).is_some());
     }
 }
@@ -45,7 +49,7 @@ pub(super) fn forget_new_namespace(changed: &mut Vec<ShardId>, before: &Layout) 
 pub(super) fn swap_sets(requests: &mut [(SessionId, Request)]) {
     let is_set =
         |it: &Request| matches!(it, Request::Call { spec, .. } if spec.id == CommandId::Set);
-    if is(Planted::SetsChangePlaces)
+    if is(PlantedBug::SetsChangePlaces)
         && let [.., one, two] = requests
         && one.0 == two.0
         && is_set(&one.1)

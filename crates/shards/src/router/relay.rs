@@ -21,16 +21,16 @@ use quorate_api::{Answer, Args, Call, Error, Transaction};
 use quorate_env::Env;
 use quorate_env::clock::Sleep;
 use quorate_keyspace::reply_size::bytes_of;
-use quorate_node::shards::ReplicaResourceShare;
+use quorate_node::shards::ResourceShare;
 use tokio::sync::watch;
 
 use super::client_table::BATCH_BYTES;
 use super::exchange::{
-    Batch, BoxedRequest, Caller, Event, Exchange, Request, Response, SessionId, Signal, Waiting,
-    weight_of, weight_of_transaction,
+    Batch, BoxedRequest, Event, Exchange, Request, Response, SessionId, SessionSettings,
+    SessionWaker, WaitState, weight_of, weight_of_transaction,
 };
 use super::group::Group;
-use super::returns::{Returns, SentPops};
+use super::returns::{PopReturns, SentPops};
 use crate::{Machine, Member};
 
 /// After submitting this many bytes of requests, the relay yields to the member's event loop.
@@ -46,7 +46,7 @@ const REPORT_INTERVAL: Duration = Duration::from_millis(200);
 const RETIRE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Spawns a relay task on the thread of `member` that executes the requests arriving in `exchange`.
-pub(super) fn start(member: &Member, exchange: Arc<Exchange>, returns: Returns) {
+pub(super) fn start(member: &Member, exchange: Arc<Exchange>, returns: PopReturns) {
     let guard = CloseGuard(exchange);
     let retirement = member.retirement();
     member.spawn(move |env, node| {
@@ -102,7 +102,7 @@ pub(super) struct Relay {
     /// The timer that starts when the relay asks the router to disconnect. When the timer expires,
     /// the relay stops without waiting any longer.
     retire_timer: Option<Sleep>,
-    returns: Returns,
+    returns: PopReturns,
     /// `None` if the router is on this node, where no response can be lost.
     sent_pops: Option<SentPops>,
 }
@@ -112,9 +112,9 @@ struct Client {
     id: SessionId,
     tracking: Option<Tracking>,
     session: Box<dyn ScopedSession>,
-    signal: Arc<Signal>,
+    signal: Arc<SessionWaker>,
     waker: Waker,
-    unanswered: VecDeque<Unanswered>,
+    unanswered: VecDeque<PendingRequest>,
     /// The estimated size of the unanswered requests of all clients of this relay.
     unanswered_bytes: Rc<Cell<usize>>,
     /// The client's unanswered requests include a blocking command.
@@ -124,12 +124,12 @@ struct Client {
     /// The number in [`SentPops`] of the client's last response, if it contained popped elements.
     sent_pop: Option<u64>,
     /// The last wait status of the client's blocking command that was sent to the router.
-    waiting: Waiting,
+    waiting: WaitState,
 }
 
 /// A request that the relay has submitted to the member, and whose response is still outstanding.
 #[derive(Clone, Copy)]
-struct Unanswered {
+struct PendingRequest {
     is_write: bool,
     weight: usize,
 }
@@ -139,7 +139,7 @@ struct Tracking {
     queue: Rc<Invalidations>,
     /// Applies backpressure to invalidations separately from responses. Otherwise responses that
     /// are queued behind a slower shard's response would delay invalidations.
-    signal: Arc<Signal>,
+    signal: Arc<SessionWaker>,
     /// Key prefixes that the member could not track yet, because it has reached its limit on
     /// prefixes.
     pending_prefixes: Vec<Bytes>,
@@ -161,7 +161,7 @@ impl Relay {
         env: Env,
         member: Box<dyn Group>,
         exchange: Arc<Exchange>,
-        returns: Returns,
+        returns: PopReturns,
     ) -> Self {
         Self {
             env,
@@ -188,7 +188,7 @@ impl Relay {
 
     /// Limits the cache invalidations queued in this relay to the member's `share` of the node-wide
     /// memory limit.
-    pub(super) fn with_memory_share(self, share: ReplicaResourceShare) -> Self {
+    pub(super) fn with_memory_share(self, share: ResourceShare) -> Self {
         let other_members_bytes = INVALIDATIONS_BYTES_MAX - share.of(INVALIDATIONS_BYTES_MAX);
         self.invalidation_bytes.set(other_members_bytes);
         self
@@ -259,7 +259,8 @@ impl Relay {
             tracking.register_pending_prefixes();
             tracking.queue.push(Invalidation::All);
         }
-        let blocked = self.clients.iter().flatten().filter(|client| client.waiting != Waiting::No);
+        let blocked =
+            self.clients.iter().flatten().filter(|client| client.waiting != WaitState::No);
         let blocked = Vec::from_iter(blocked.map(|client| client.id.index));
         let had_leader = self.has_leader;
         self.has_leader = blocked.is_empty() || self.member.has_leader();
@@ -393,7 +394,7 @@ impl Relay {
     }
 
     fn open(&mut self, id: SessionId) {
-        let signal = Signal::new(&self.exchange, id.index);
+        let signal = SessionWaker::new(&self.exchange, id.index);
         let client = Client {
             id,
             tracking: None,
@@ -405,7 +406,7 @@ impl Relay {
             may_wait: false,
             pop: None,
             sent_pop: None,
-            waiting: Waiting::No,
+            waiting: WaitState::No,
         };
         self.clients.resize_with(self.clients.len().max(id.index + 1), || None);
         if let Some(entry) = self.clients.get_mut(id.index) {
@@ -447,7 +448,7 @@ impl Relay {
                 let queue = Rc::new(Invalidations::new(Rc::clone(&self.invalidation_bytes), pool));
                 let tracker = client.session.track(Rc::clone(&queue));
                 let tracker = tracker.expect("a node that is open can track");
-                let signal = Signal::new(&self.exchange, id.index);
+                let signal = SessionWaker::new(&self.exchange, id.index);
                 *tracking = Some(Tracking { tracker, queue, signal, pending_prefixes: Vec::new() });
             }
             (BoxedRequest::TrackKeys(keys), Some(tracking)) => {
@@ -486,7 +487,10 @@ impl Drop for Client {
 }
 
 impl Client {
-    fn apply_settings(&mut self, Caller { consistency, acl_version, sender }: Caller) {
+    fn apply_settings(
+        &mut self,
+        SessionSettings { consistency, acl_version, sender }: SessionSettings,
+    ) {
         self.session.set_consistency(consistency);
         self.session.act_under(acl_version.unwrap_or(AclVersion::TRUSTED));
         if let Some(sender) = sender {
@@ -497,7 +501,7 @@ impl Client {
     #[inline]
     fn record_request(&mut self, is_write: bool, weight: usize) {
         self.pop = None;
-        self.unanswered.push_back(Unanswered { is_write, weight });
+        self.unanswered.push_back(PendingRequest { is_write, weight });
         self.unanswered_bytes.set(self.unanswered_bytes.get() + weight);
     }
 
@@ -531,7 +535,7 @@ impl Client {
     ) {
         // Responses that stay in the member's session count against that session's limit, so the
         // member delays the client's next large read.
-        while let Some(&Unanswered { is_write, weight }) = self.unanswered.front()
+        while let Some(&PendingRequest { is_write, weight }) = self.unanswered.front()
             && self.signal.has_space(unread_max)
             && let Poll::Ready(answer) =
                 self.session.poll_answer(&mut Context::from_waker(&self.waker))
@@ -560,16 +564,16 @@ impl Client {
             self.may_wait = !self.unanswered.is_empty();
             let is_blocked = self.may_wait && self.session.is_waiting();
             let waiting = if !is_blocked {
-                Waiting::No
+                WaitState::No
             } else if has_leader || self.session.may_be_served() {
                 // While the shard has a leader, an element can be popped for the command at any
                 // time, before the router learns of it.
-                Waiting::MayBeServed
+                WaitState::MayBeServed
             } else {
-                Waiting::Unserved
+                WaitState::Unserved
             };
-            if self.waiting == Waiting::No
-                && waiting != Waiting::No
+            if self.waiting == WaitState::No
+                && waiting != WaitState::No
                 && let Some(ids) = self.session.awaited_ids()
             {
                 events.push((self.id, Event::Resolved(ids)));

@@ -33,13 +33,13 @@ use quorate_node::shards::links::Connection;
 use tokio::sync::oneshot;
 
 use self::member_end::MemberEnd;
-use self::pump::Pump;
+use self::pump::FramedLink;
 use self::router_end::RouterEnd;
 use super::exchange::Exchange;
 use super::relay::Relay;
 use super::returns::SentPops;
 use crate::Machine;
-use crate::machine::connections::Terms;
+use crate::machine::connections::ServeContext;
 
 /// Connects to a member of `shard` on another node, and returns the exchange for sending requests
 /// to that member. Dropping the exchange closes the connection. Batches that remain in the exchange
@@ -77,7 +77,7 @@ fn link_starter(
     let answered_up_to = machine.connections().answered_up_to(shard);
     move |env, connection| {
         let exchange = Arc::new(Exchange::new(unread_bytes));
-        let pump = Pump::new(env, connection, worker);
+        let pump = FramedLink::new(env, connection, worker);
         env.tasks.spawn(Box::pin(RouterEnd::new(pump, &exchange, answered_up_to, receipt).run()));
         exchange
     }
@@ -89,15 +89,16 @@ pub(crate) async fn serve(
     env: Env,
     node: Node,
     connection: Connection,
-    terms: Terms,
+    serve_context: ServeContext,
     sent_pops: SentPops,
 ) {
-    let Terms { worker, mut leaving, retirement, returns } = terms;
+    let ServeContext { worker, mut leaving, retirement, returns } = serve_context;
     let exchange = Arc::new(Exchange::new(node.buffers().internal_account(bytes::Bytes::new())));
     let relay = Relay::new(env.clone(), Box::new(node.clone()), Arc::clone(&exchange), returns)
         .with_sent_pops(sent_pops);
     let relay = relay.with_memory_share(node.share()).with_retirement(retirement);
-    let member_end = MemberEnd::new(Pump::new(&env, connection, worker), Arc::clone(&exchange));
+    let member_end =
+        MemberEnd::new(FramedLink::new(&env, connection, worker), Arc::clone(&exchange));
     let retiring = async {
         drop(leaving.wait_for(|is_leaving| *is_leaving).await);
         exchange.update_and_wake(|state| {

@@ -17,12 +17,12 @@ use std::collections::VecDeque;
 
 use quorate_api::limits::PIPELINE_BYTES_MAX;
 use quorate_api::{Error, Reply};
-use quorate_node::planted::{self, Planted};
+use quorate_node::planted::{self, PlantedBug};
 
 use super::backlog::Phase;
 use super::client::{Client, discard, position_of};
 use super::group_set::GroupSet;
-use super::part::{Part, Side};
+use super::part::{Part, SplitSide};
 use super::routes::Routes;
 use super::submission::{Kind, Submission};
 
@@ -32,7 +32,7 @@ pub(super) const UNPAUSED_BYTES_MAX: usize = 2 * PIPELINE_BYTES_MAX;
 
 /// The shards on which some requests may have modified data.
 #[derive(Clone, Copy, Default)]
-struct Writes {
+struct WrittenShards {
     all: GroupSet,
     /// The shards on which one of those requests has an unknown outcome.
     unknown: GroupSet,
@@ -64,7 +64,7 @@ impl Client {
 
     /// Returns the shards whose queues wait for the response to any request except `ignored`.
     fn draining_shards(&self, ignored: Option<u64>) -> GroupSet {
-        if planted::is(Planted::RepeatOvertakes) {
+        if planted::is(PlantedBug::RepeatOvertakes) {
             return GroupSet::default();
         }
         self.backlog.waiting_for(self.sessions.busy(ignored)).map(|(shard, _)| shard).collect()
@@ -182,7 +182,7 @@ impl Client {
     /// to the request `oldest`, so that the later writes of each request are known.
     fn replay(&mut self, routes: &Routes, shards: GroupSet, oldest: u64) {
         let retry_time = self.backlog.clock.read(routes.env.clock.now());
-        let mut writes = Writes::default();
+        let mut writes = WrittenShards::default();
         for sequence in (oldest..self.next_sequence()).rev() {
             #[cfg(test)]
             (self.backlog.visits += 1);
@@ -235,7 +235,7 @@ impl Client {
                 #[cfg(test)]
                 (self.backlog.visits += 1);
                 queue.held.pop_first();
-                if part.side == Side::Both {
+                if part.side == SplitSide::Both {
                     queue.phase = Phase::Draining;
                 }
                 submission.retry_timer.on_send(retry_time);
@@ -248,7 +248,7 @@ impl Client {
 /// Handles a held part on whose shard a later write may have taken effect. A retry could reorder
 /// the two, unless the shard has rejected the part because all of its keys have moved. The later
 /// write then has other keys, and only the shard itself must never receive the part again.
-fn fail_unless_moved(part: &mut Part, later_writes: Writes) {
+fn fail_unless_moved(part: &mut Part, later_writes: WrittenShards) {
     // A lost connection also looks like a rejection, but leaves the later writes unknown.
     if part.has_moved_entirely() && !later_writes.unknown.contains(part.shard) {
         part.overtaken_on = Some(part.shard);

@@ -14,13 +14,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_api::Session;
-use quorate_api::delivery::{Pop, Popped, Undelivered};
+use quorate_api::delivery::{Pop, Popped, UndeliveredPops};
 use quorate_env::{Env, Mono};
 use quorate_node::shards::links::{WireReader, put_varint};
 use tokio::sync::Notify;
 
 use super::session::RoutedSession;
-use super::shared::Shared;
+use super::shared::RouterState;
 
 /// How long both nodes of a broken link try to exchange its receipt.
 pub(crate) const RECEIPT_TIMEOUT: Duration = Duration::from_secs(600);
@@ -55,7 +55,7 @@ impl Receipt {
 
 /// A handle to the undelivered elements of all relays of this node.
 #[derive(Clone, Default)]
-pub(crate) struct Returns {
+pub(crate) struct PopReturns {
     state: Arc<Mutex<State>>,
     has_work: Arc<Notify>,
 }
@@ -68,12 +68,12 @@ struct State {
     /// The ended links whose [`RECEIPT_TIMEOUT`] has not been started yet.
     ended: Vec<u64>,
     /// The undelivered elements whose return to their keys has not been started yet.
-    queued: Vec<Undelivered>,
+    queued: Vec<UndeliveredPops>,
     /// Each task that awaits a pop or returns an element holds a clone.
     running: Arc<()>,
 }
 
-impl Returns {
+impl PopReturns {
     fn lock(&self) -> MutexGuard<'_, State> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -86,7 +86,7 @@ impl Returns {
 
     fn enqueue(&self, popped: Vec<Popped>) {
         if !popped.is_empty() {
-            self.lock().queued.push(Undelivered { popped, outstanding: None });
+            self.lock().queued.push(UndeliveredPops { popped, outstanding: None });
             self.has_work.notify_one();
         }
     }
@@ -95,7 +95,7 @@ impl Returns {
     /// elements.
     pub(super) async fn reclaim(&self, session: &mut dyn Session, pop: Pop) {
         let _running = Arc::clone(&self.lock().running);
-        let mut undelivered = Undelivered { popped: Vec::new(), outstanding: Some(pop) };
+        let mut undelivered = UndeliveredPops { popped: Vec::new(), outstanding: Some(pop) };
         undelivered.await_outcome(session).await;
         self.enqueue(undelivered.popped);
     }
@@ -110,7 +110,7 @@ impl Returns {
 
     /// Returns undelivered elements to their keys through `router`. Runs on the root group's
     /// thread.
-    pub(super) async fn run(self, env: Env, router: Weak<Shared>) {
+    pub(super) async fn run(self, env: Env, router: Weak<RouterState>) {
         loop {
             self.has_work.notified().await;
             let Some(router) = router.upgrade() else { return };
@@ -144,14 +144,14 @@ impl Returns {
 /// them.
 pub(crate) struct SentPops {
     env: Env,
-    returns: Returns,
+    returns: PopReturns,
     /// The link's ID. It is random, so that a receipt matches no link of a restarted node.
     pub(crate) link: u64,
     responses: u64,
 }
 
 impl SentPops {
-    pub(crate) fn new(env: &Env, returns: Returns) -> Self {
+    pub(crate) fn new(env: &Env, returns: PopReturns) -> Self {
         let link = env.rng.next_u64();
         returns.lock().links.insert(link, BTreeMap::new());
         Self { env: env.clone(), returns, link, responses: 0 }

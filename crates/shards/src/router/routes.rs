@@ -15,14 +15,15 @@ use tokio::sync::watch;
 
 use super::client_table::BATCH_BYTES;
 use super::exchange::{
-    Batch, BoxedRequest, Exchange, Gathered, Request, SessionId, weight_of, weight_of_transaction,
+    Batch, BoxedRequest, Exchange, PendingExchanges, Request, SessionId, weight_of,
+    weight_of_transaction,
 };
 use super::group::{Report, RootServices};
 use super::layout::Layout;
 use super::part::Part;
 use super::planted::swap_sets;
 use super::saved_request::{BufferPool, Command, append};
-use super::shared::NodeWide;
+use super::shared::NodeState;
 use super::write_rounds::WriteRounds;
 
 /// The memory usage of a queued request, excluding its arguments.
@@ -61,7 +62,7 @@ impl Upstream {
     }
 
     /// Stores the batch in the exchange, from where any router of the node can release the batch.
-    fn gather(&mut self, gathered: &mut Gathered) {
+    fn gather(&mut self, gathered: &mut PendingExchanges) {
         if self.batch.requests.is_empty() {
             return;
         }
@@ -122,7 +123,7 @@ pub(super) struct Routes {
     /// The node's limit on keys tracked for client-side caching. `None` on a front thread, whose
     /// clients track no keys.
     tracked_keys_max: Option<usize>,
-    pub(super) node_wide: NodeWide,
+    pub(super) node_wide: NodeState,
     pub(super) buffer_pool: BufferPool,
     /// Wakes the tasks that connect to shards, so that they retry without waiting for their
     /// backoff.
@@ -140,7 +141,7 @@ pub(super) fn shard_index(shard: ShardId) -> usize {
 }
 
 impl Routes {
-    pub(super) fn new(env: &Env, root: Rc<dyn RootServices>, node_wide: NodeWide) -> Self {
+    pub(super) fn new(env: &Env, root: Rc<dyn RootServices>, node_wide: NodeState) -> Self {
         Self {
             env: env.clone(),
             request_timeout: root.request_timeout(),

@@ -7,8 +7,8 @@ use quorate_api::command::Family;
 use quorate_api::scope::ClientRequest;
 use quorate_api::{Args, Call, Consistency, Idempotency, OwnedArgs, Span, Spec, Transaction};
 
-use super::blocked::Blocked;
-use super::exchange::Caller;
+use super::blocked::BlockedCommand;
+use super::exchange::SessionSettings;
 
 /// The maximum number of command buffers that the pool keeps for reuse.
 const POOLED_BUFFERS_MAX: usize = 4096;
@@ -18,10 +18,10 @@ const POOLED_BUFFER_BYTES_MAX: usize = 1024;
 pub(super) struct SavedRequest {
     pub(super) work: Work,
     /// The client's session settings at the time when it submitted the request.
-    pub(super) caller: Rc<Caller>,
+    pub(super) caller: Rc<SessionSettings>,
     /// The keys that the request reads, if the member must track them for client-side caching.
     pub(super) tracked: Option<Box<OwnedArgs>>,
-    pub(super) blocked: Option<Box<Blocked>>,
+    pub(super) blocked: Option<Box<BlockedCommand>>,
 }
 
 pub(super) enum Work {

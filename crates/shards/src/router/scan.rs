@@ -10,10 +10,10 @@ use quorate_api::scope::{Scope, matched_start};
 use quorate_api::slot::SLOTS;
 use quorate_api::{Call, Reply};
 use quorate_keyspace::{cursor_of_slot, is_before_cursor, slot_of_cursor};
-use quorate_node::planted::{self, Planted};
+use quorate_node::planted::{self, PlantedBug};
 
 use super::layout::Layout;
-use super::part::{Part, Side};
+use super::part::{Part, SplitSide};
 
 /// Returns one part for each namespace that can have matching keys. If the parts replace an
 /// `outdated` part, they cover only the keys of that part.
@@ -37,7 +37,7 @@ fn part_in(layout: &Rc<Layout>, call: &Call<'_>, namespace: NamespaceId) -> Part
         let range = layout.range_at(namespace, slot);
         full.scope = Scope::Slots { first: range.first, last: range.last };
     }
-    Part::for_scope(layout, full, |_| Side::Both)
+    Part::for_scope(layout, full, |_| SplitSide::Both)
 }
 
 /// Merges the `pages` of all `parts`. The result continues at the lowest of their cursors, and
@@ -59,7 +59,7 @@ pub(super) fn merge(pages: Vec<Vec<Reply>>, parts: &[Part]) -> Option<Reply> {
     }
     let cursors = cursors.into_iter();
     let next =
-        if planted::is(Planted::ScanTakesHighestCursor) { cursors.max() } else { cursors.min() };
+        if planted::is(PlantedBug::ScanTakesHighestCursor) { cursors.max() } else { cursors.min() };
     if let Some(next) = next {
         all_keys.retain(|key| matches!(key, Reply::Bulk(key) if is_before_cursor(key, next)));
     }

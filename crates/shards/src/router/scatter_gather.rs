@@ -12,13 +12,13 @@ use quorate_api::scope::{Recipients, matched_start};
 use quorate_api::shards::ShardId;
 use quorate_api::{Answer, Call, Error, Reply, Transaction};
 use quorate_env::Rng;
-use quorate_node::planted::{self, Planted};
+use quorate_node::planted::{self, PlantedBug};
 
 use super::divide::{self, CommandStarts};
 use super::exchange::Response;
 use super::group_set::GroupSet;
 use super::layout::Layout;
-use super::listing::Listing;
+use super::listing::ListOptions;
 use super::part::{Part, PartScope, State};
 use super::routes::Routes;
 use super::saved_request::Work;
@@ -40,7 +40,7 @@ pub(super) enum Merger {
     /// weighted by key count.
     RandomKey(u64),
     Scan,
-    Page(Listing),
+    Page(ListOptions),
     /// The reply of the shard that has the search index.
     Index(IndexLookup),
     Transaction(CommandStarts),
@@ -198,7 +198,7 @@ impl ScatterGather {
             self.parts.iter().zip(answers).find(|(_, answer)| has_failed(answer))?;
         let may_have_effect =
             |answer: &Answer| !has_failed(answer) || matches!(answer, Err(Error::Unknown { .. }));
-        let has_no_effect = kind == Kind::Read || planted::is(Planted::PartIsNotApplied);
+        let has_no_effect = kind == Kind::Read || planted::is(PlantedBug::PartIsNotApplied);
         if has_no_effect || !answers.iter().any(may_have_effect) {
             return Some(failed.clone());
         }
@@ -238,7 +238,7 @@ impl Merger {
             Merge::Values => Self::Values,
             Merge::RandomKey => Self::RandomKey(rng.next_u64()),
             Merge::Scan => Self::Scan,
-            Merge::Page => Self::Page(Listing::parse(call.args)),
+            Merge::Page => Self::Page(ListOptions::parse(call.args)),
         }
     }
 

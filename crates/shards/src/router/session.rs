@@ -17,14 +17,14 @@ use quorate_api::shards::ShardId;
 use quorate_api::tracking::{Invalidations, Tracker};
 use quorate_api::{Answer, Call, CommandId as Id, Consistency, Error, Reply, Session, Transaction};
 
-use super::blocked::Blocked;
+use super::blocked::BlockedCommand;
 use super::client::Client;
-use super::exchange::{Caller, Response, SessionId, Waiting};
+use super::exchange::{Response, SessionId, SessionSettings, WaitState};
 use super::part::Part;
 use super::routes::Routes;
 use super::saved_request::{SavedRequest, Work};
 use super::script_cache::{ScriptCache, SharedScripts};
-use super::shared::Shared;
+use super::shared::RouterState;
 use super::submission::{Parts, Submission};
 use super::tracker::RoutedTracker;
 use super::{index_creation, shared_state};
@@ -34,7 +34,7 @@ use super::{index_creation, shared_state};
 const EXECUTION_TIMES_MAX: usize = 64;
 
 pub(super) struct RoutedSession {
-    shared: Rc<Shared>,
+    shared: Rc<RouterState>,
     /// The session on the root group, used directly while the cluster is unsharded. `None` once the
     /// router has taken that session over, and on a front thread.
     direct: Option<Box<dyn ScopedSession>>,
@@ -44,7 +44,7 @@ pub(super) struct RoutedSession {
     blocking: Option<Box<SavedRequest>>,
     /// The session's ID in the router's client table, allocated on first use.
     id: Option<SessionId>,
-    caller: Option<Rc<Caller>>,
+    caller: Option<Rc<SessionSettings>>,
     recipient: Option<Arc<dyn Recipient>>,
     /// The response to a request that takes several steps: an `FT.CREATE`, or a change of users,
     /// functions or settings, which all shards must copy.
@@ -59,7 +59,7 @@ pub(super) struct RoutedSession {
 }
 
 impl RoutedSession {
-    pub(super) fn open(shared: &Rc<Shared>) -> Self {
+    pub(super) fn open(shared: &Rc<RouterState>) -> Self {
         Self {
             shared: Rc::clone(shared),
             direct: shared.root.as_ref().map(|root| root.open_scoped()),
@@ -97,7 +97,7 @@ impl RoutedSession {
 
     /// Returns the session settings for modification. The settings are copy-on-write, so requests
     /// that were already submitted keep their old settings.
-    fn caller(&mut self) -> &mut Caller {
+    fn caller(&mut self) -> &mut SessionSettings {
         Rc::make_mut(self.caller.get_or_insert_default())
     }
 
@@ -105,7 +105,8 @@ impl RoutedSession {
     fn save(&mut self, call: &Call<'_>) -> SavedRequest {
         let work = self.shared.table.borrow_mut().routes.buffer_pool.save(call);
         let blocked = call.spec.may_wait(call.args).then(|| {
-            let mut blocked = Blocked::new(call.spec, call.args, self.shared.env.clock.now());
+            let mut blocked =
+                BlockedCommand::new(call.spec, call.args, self.shared.env.clock.now());
             blocked.recipient = self.recipient.clone().filter(|_| consumes(call));
             Box::new(blocked)
         });
@@ -149,7 +150,7 @@ impl RoutedSession {
 
     /// Routes a command with the session settings of another client, and without the additional
     /// steps of an `FT.CREATE`.
-    pub(super) fn submit_for(&mut self, caller: &Rc<Caller>, call: Call<'_>) {
+    pub(super) fn submit_for(&mut self, caller: &Rc<SessionSettings>, call: Call<'_>) {
         let saved = SavedRequest { caller: Rc::clone(caller), ..self.save(&call) };
         self.route(saved, None);
     }
@@ -197,10 +198,10 @@ impl RoutedSession {
         {
             let Poll::Ready(answer) = root.poll_answer(cx) else {
                 let blocked = self.blocking.as_mut().and_then(|saved| saved.blocked.as_mut());
-                if let Some(blocked) = blocked.filter(|blocked| blocked.waiting == Waiting::No)
+                if let Some(blocked) = blocked.filter(|blocked| blocked.waiting == WaitState::No)
                     && root.is_waiting()
                 {
-                    blocked.waiting = Waiting::MayBeServed;
+                    blocked.waiting = WaitState::MayBeServed;
                     blocked.ids = root.awaited_ids();
                 }
                 return Poll::Pending;

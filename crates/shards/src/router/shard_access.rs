@@ -14,11 +14,11 @@ use super::exchange::Exchange;
 use super::{relay, remote};
 use crate::Machine;
 
-pub(super) type Connecting = Pin<Box<dyn Future<Output = Result<Arc<Exchange>, Error>>>>;
+pub(super) type ConnectFuture = Pin<Box<dyn Future<Output = Result<Arc<Exchange>, Error>>>>;
 
 /// The state of this node's member of a shard.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Local {
+pub(super) enum LocalMember {
     /// This node has no member of the shard, or its member is about to stop serving.
     None,
     /// The local member exists, but cannot serve requests yet.
@@ -32,11 +32,11 @@ pub(super) trait ShardAccess {
     fn layout(&self) -> Option<Arc<Layout>>;
     fn is_loading(&self) -> bool;
     fn changes(&self) -> watch::Receiver<()>;
-    fn local(&self, shard: ShardId) -> Local;
+    fn local(&self, shard: ShardId) -> LocalMember;
     /// Starts a relay task that submits the requests in `exchange` to the local member of `shard`.
     fn relay(&self, shard: ShardId, exchange: Arc<Exchange>);
     /// Connects to a member of `shard` on another node.
-    fn connect(&self, shard: ShardId, unread_bytes: Account) -> Connecting;
+    fn connect(&self, shard: ShardId, unread_bytes: Account) -> ConnectFuture;
 }
 
 pub(super) struct Host {
@@ -57,11 +57,11 @@ impl ShardAccess for Host {
         self.machine.changes()
     }
 
-    fn local(&self, shard: ShardId) -> Local {
+    fn local(&self, shard: ShardId) -> LocalMember {
         match self.machine.member(shard).filter(|member| !member.is_retiring()) {
-            None => Local::None,
-            Some(member) if member.serves() && !member.status().loading => Local::Serving,
-            Some(_) => Local::Starting,
+            None => LocalMember::None,
+            Some(member) if member.serves() && !member.status().loading => LocalMember::Serving,
+            Some(_) => LocalMember::Starting,
         }
     }
 
@@ -75,7 +75,7 @@ impl ShardAccess for Host {
         }
     }
 
-    fn connect(&self, shard: ShardId, unread_bytes: Account) -> Connecting {
+    fn connect(&self, shard: ShardId, unread_bytes: Account) -> ConnectFuture {
         let env = self.env.clone();
         let machine = self.machine.clone();
         Box::pin(async move { remote::connect(&env, &machine, shard, unread_bytes).await })

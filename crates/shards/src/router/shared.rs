@@ -22,7 +22,7 @@ use super::index_locations::SharedIndexLocations;
 use super::layout::Layout;
 use super::routes::{ROOT_UPSTREAM, Route, Routes};
 use super::script_cache::SharedScripts;
-use super::shard_access::{Local, ShardAccess};
+use super::shard_access::{LocalMember, ShardAccess};
 use super::shared_state::SharedStateSync;
 use super::write_rounds::Rounds;
 
@@ -39,14 +39,14 @@ const SETTLE_TIME: Duration = Duration::from_millis(50);
 
 /// The state that the routers on all threads of a node share.
 #[derive(Clone, Default)]
-pub(super) struct NodeWide {
+pub(super) struct NodeState {
     pub(super) scripts: SharedScripts,
     pub(super) indexes: SharedIndexLocations,
     pub(super) rounds: Arc<Mutex<Rounds>>,
     unread_bytes: Account,
 }
 
-pub(super) struct Shared {
+pub(super) struct RouterState {
     pub(super) env: Env,
     /// The node's member of the root group. `None` on a front thread.
     pub(super) root: Option<Rc<dyn Group>>,
@@ -64,16 +64,16 @@ pub(super) struct Shared {
     pub(super) unread_bytes: Account,
 }
 
-impl Shared {
+impl RouterState {
     pub(super) fn new(env: &Env, root: Rc<dyn Group>) -> Rc<Self> {
         let unread_bytes = root.buffers().internal_account(bytes::Bytes::new());
-        let node_wide = NodeWide { unread_bytes, ..NodeWide::default() };
+        let node_wide = NodeState { unread_bytes, ..NodeState::default() };
         let mut routes = Routes::new(env, Rc::<dyn Group>::clone(&root), node_wide);
         routes.root_route.upstream = Some(ROOT_UPSTREAM);
         Self::with_routes(routes, Some(root))
     }
 
-    pub(super) fn for_front(env: &Env, root: Rc<dyn RootServices>, node: &NodeWide) -> Rc<Self> {
+    pub(super) fn for_front(env: &Env, root: Rc<dyn RootServices>, node: &NodeState) -> Rc<Self> {
         Self::with_routes(Routes::new(env, root, node.clone()), None)
     }
 
@@ -221,7 +221,7 @@ impl Shared {
         shard: ShardId,
     ) {
         let is_local = table.routes.current(shard).map(|upstream| upstream.is_local);
-        let serves = machine.local(shard) == Local::Serving;
+        let serves = machine.local(shard) == LocalMember::Serving;
         let now = self.env.clock.now();
         if is_local == Some(serves) {
             return;
@@ -283,12 +283,12 @@ impl Shared {
 }
 
 /// Retries until the router is connected to `shard` or the shard leaves the layout.
-async fn connect(weak: Weak<Shared>, shard: ShardId) {
+async fn connect(weak: Weak<RouterState>, shard: ShardId) {
     while let Some(shared) = weak.upgrade()
         && let Some(machine) = shared.machine.get().cloned()
     {
         let local = machine.local(shard);
-        if local == Local::Serving {
+        if local == LocalMember::Serving {
             shared.refresh_routes();
         }
         if !shared.needs_upstream(shard) {
@@ -304,7 +304,8 @@ async fn connect(weak: Weak<Shared>, shard: ShardId) {
         let mut reconnect = shared.table.borrow().routes.reconnect.subscribe();
         let mut backoff = shared.env.clock.sleep((needed_for / 4).clamp(BACKOFF_MIN, BACKOFF_MAX));
         drop(shared);
-        if since_opened >= SETTLE_TIME && (local == Local::None || needed_for >= SETTLE_TIME) {
+        if since_opened >= SETTLE_TIME && (local == LocalMember::None || needed_for >= SETTLE_TIME)
+        {
             let outcome = machine.connect(shard, unread_bytes).await;
             let Some(shared) = weak.upgrade() else { return };
             match outcome {

@@ -15,12 +15,12 @@ use quorate_api::versioned::first;
 use quorate_api::{
     Answer, CommandId, Consistency, Error, OwnedArgs, OwnedCall, Reply, Session as _, command,
 };
-use quorate_node::planted::{self, Planted};
+use quorate_node::planted::{self, PlantedBug};
 use tokio::sync::watch;
 
 use super::routes::shard_index;
 use super::session::RoutedSession;
-use super::shared::Shared;
+use super::shared::RouterState;
 use crate::Machine;
 
 /// How long the response to a change of users, functions or settings waits for all shards to copy
@@ -61,11 +61,11 @@ impl SharedStateSync {
 
 /// Triggers copying of the root group's current users, functions and settings, and waits until
 /// every shard has them. Fails with an unknown outcome after [`COPY_TIMEOUT`].
-pub(super) async fn propagate(shared: Rc<Shared>) -> Result<(), Error> {
+pub(super) async fn propagate(shared: Rc<RouterState>) -> Result<(), Error> {
     let revision = shared.root().shared_revision();
     let mut copied = shared.state_sync.copied.subscribe();
     shared.state_sync.wanted.send_replace(revision);
-    if planted::is(Planted::AnsweredBeforeCopy) {
+    if planted::is(PlantedBug::AnsweredBeforeCopy) {
         return Ok(());
     }
     let first_outdated = |all: &Vec<u64>, shards: u16| {
@@ -102,7 +102,7 @@ pub(super) async fn propagate(shared: Rc<Shared>) -> Result<(), Error> {
 /// Returns true if the cluster certainly still has at most `shards` shards, so no concurrent split
 /// has created a shard that missed the copy. A shard that is split off later inherits the copied
 /// state from its parent.
-async fn confirm_shard_count(shared: &Rc<Shared>, shards: u16) -> bool {
+async fn confirm_shard_count(shared: &Rc<RouterState>, shards: u16) -> bool {
     shared.refresh_routes();
     let parent = shared.table.borrow().routes.layout.split.as_ref().map(|split| split.parent);
     if let Some(parent) = parent {
@@ -123,7 +123,7 @@ async fn confirm_shard_count(shared: &Rc<Shared>, shards: u16) -> bool {
 
 /// Spawns a task for each current and future shard that keeps the shard's users, functions and
 /// settings up to date.
-pub(super) async fn sync_all_shards(shared: Weak<Shared>, machine: Machine) {
+pub(super) async fn sync_all_shards(shared: Weak<RouterState>, machine: Machine) {
     let Some((env, mut shards)) =
         shared.upgrade().map(|shared| (shared.env.clone(), shared.shards.subscribe()))
     else {
@@ -140,7 +140,7 @@ pub(super) async fn sync_all_shards(shared: Weak<Shared>, machine: Machine) {
 
 /// Copies users, functions and settings to `shard` after a local client changes them, and whenever
 /// this node leads the shard and finds it out of date. Runs until the router is dropped.
-async fn sync_shard(shared: Weak<Shared>, machine: Machine, shard: ShardId) {
+async fn sync_shard(shared: Weak<RouterState>, machine: Machine, shard: ShardId) {
     let Some(mut wanted) = shared.upgrade().map(|shared| shared.state_sync.wanted.subscribe())
     else {
         return;
@@ -150,7 +150,7 @@ async fn sync_shard(shared: Weak<Shared>, machine: Machine, shard: ShardId) {
     while let Some(shared) = shared.upgrade() {
         let reported = shared.table.borrow().routes.report(shard).copied_revision;
         let role = machine.member(shard).map(|member| member.status().role);
-        let is_leader = role == Some(Role::Leader) && !planted::is(Planted::LeaderCopiesNothing);
+        let is_leader = role == Some(Role::Leader) && !planted::is(PlantedBug::LeaderCopiesNothing);
         let requested = *wanted.borrow_and_update();
         let target = if is_leader { shared.root().shared_revision() } else { requested };
         // Poll periodically only if this node has a member of the shard. Otherwise wait for a
@@ -185,7 +185,7 @@ async fn sync_shard(shared: Weak<Shared>, machine: Machine, shard: ShardId) {
 
 /// Lists the users, functions and settings of `shard`, asks the root group for the difference, and
 /// applies the difference to the shard. Returns the reply to `SHARED.COPY`, or the first error.
-async fn copy(shared: &Rc<Shared>, shard: ShardId) -> Answer {
+async fn copy(shared: &Rc<RouterState>, shard: ShardId) -> Answer {
     // A stale read of the root group is sufficient, because the local replica has already applied
     // the change that must be copied.
     let stale_read = Consistency::Stale { max_staleness: None };

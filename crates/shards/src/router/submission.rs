@@ -6,15 +6,15 @@ use std::rc::Rc;
 use quorate_api::command::{FORMAT_NEWEST, Routing};
 use quorate_api::prefix::PrefixSet;
 use quorate_api::scope::{
-    DERIVED_KEYS_FORMAT, Decision, FullScope, Need, Scope, decide, several_slots,
+    DERIVED_KEYS_FORMAT, DataAccess, Decision, FullScope, Scope, decide, several_slots,
 };
 use quorate_api::shards::ShardId;
 use quorate_api::{Answer, Call, Error, Reply};
 
-use super::blocked::Blocked;
+use super::blocked::BlockedCommand;
 use super::group_set::GroupSet;
 use super::layout::{Layout, NewNamespace};
-use super::part::{Part, PartScope, Side, State};
+use super::part::{Part, PartScope, SplitSide, State};
 use super::retry_timer::RetryTimer;
 use super::routes::Routes;
 use super::saved_request::{SavedRequest, Work};
@@ -110,12 +110,14 @@ const _: () = assert!(FORMAT_NEWEST == 6);
 
 /// Returns which side of the planned split would execute `work`.
 #[cold]
-fn side_of(work: &Work, new: &NewNamespace) -> Side {
+fn side_of(work: &Work, new: &NewNamespace) -> SplitSide {
     // The cache list is irrelevant, because divided and refused requests have the same side.
     match decide(&new.namespaces, || PrefixSet::EMPTY, work.as_request()) {
-        Decision::One(scope) | Decision::Import(scope) if scope.namespace == new.id => Side::Child,
-        Decision::One(_) | Decision::Import(_) => Side::Parent,
-        _ => Side::Both,
+        Decision::One(scope) | Decision::Import(scope) if scope.namespace == new.id => {
+            SplitSide::Child
+        }
+        Decision::One(_) | Decision::Import(_) => SplitSide::Parent,
+        _ => SplitSide::Both,
     }
 }
 
@@ -138,12 +140,14 @@ fn check_one_shard(full: FullScope, layout: &Layout) -> Result<(), Reply> {
 /// checked here: they apply only once the root group rejects the request after the first split.
 #[inline(never)]
 fn unsharded_part(work: &Work) -> Part {
-    let need = |call: Call<'_>| Need::of(call.db, call.spec, call.args);
+    let need = |call: Call<'_>| DataAccess::of(call.db, call.spec, call.args);
     let has_watches =
         matches!(work, Work::Transaction(transaction) if !transaction.watches.is_empty());
     let has_keys = has_watches
-        || work.any_call(|call| !matches!(need(call), Ok(Need::Nothing | Need::One(Scope::Root))));
-    let is_root_only = !has_keys && !work.any_call(|call| need(call) == Ok(Need::Nothing));
+        || work.any_call(|call| {
+            !matches!(need(call), Ok(DataAccess::Nothing | DataAccess::One(Scope::Root)))
+        });
+    let is_root_only = !has_keys && !work.any_call(|call| need(call) == Ok(DataAccess::Nothing));
     if is_root_only { Part::for_root() } else { Part::unscoped() }
 }
 
@@ -225,7 +229,7 @@ impl Submission {
         self.parts.all().iter().rev().all(|part| part.answer().is_some())
     }
 
-    pub(super) fn blocked(&mut self) -> Option<&mut Blocked> {
+    pub(super) fn blocked(&mut self) -> Option<&mut BlockedCommand> {
         self.saved.as_mut()?.blocked.as_deref_mut()
     }
 

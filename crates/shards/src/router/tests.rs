@@ -15,7 +15,7 @@ use quorate_api::limits::{OUTPUT_BYTES_PAUSE, UNREAD_BYTES_MAX};
 use quorate_api::shards::ShardId;
 use quorate_api::{Error, OwnedCall, Reply, Session};
 
-use self::world::{Client, World};
+use self::world::{Client, Fixture};
 use super::read_pipeline::{READS_MAX, WAIT_MAX};
 
 const MIB: usize = 1024 * 1024;
@@ -30,7 +30,7 @@ fn call(line: &str) -> OwnedCall {
 
 #[test]
 fn responses_that_a_client_does_not_read_stay_with_the_member() {
-    let mut world = World::new(1, 3);
+    let mut world = Fixture::new(1, 3);
     let mut slow = world.open();
     slow.session.submit(call(&format!("SET k {}", "v".repeat(MIB / 4))).as_call());
     (0..100).for_each(|_| slow.session.submit(call("GET k").as_call()));
@@ -44,7 +44,7 @@ fn responses_that_a_client_does_not_read_stay_with_the_member() {
 
 #[test]
 fn unread_responses_of_other_clients_do_not_fail_a_response_from_a_local_member() {
-    let mut world = World::new(1, 3);
+    let mut world = Fixture::new(1, 3);
     let mut client = world.open();
     client.session.submit(call(&format!("SET k {}", "v".repeat(8 * MIB))).as_call());
     world.answers(&mut client);
@@ -58,7 +58,7 @@ fn unread_responses_of_other_clients_do_not_fail_a_response_from_a_local_member(
 }
 
 /// Submits `commands` together while the last shard is stalled, and polls once as a front-end does.
-fn submit_while_the_last_shard_stalls(world: &mut World, commands: &[String]) -> Client {
+fn submit_while_the_last_shard_stalls(world: &mut Fixture, commands: &[String]) -> Client {
     let mut client = world.open();
     // Open the upstreams first, because the router holds requests until it is connected.
     client.session.submit(call(&format!("MGET {OF_FIRST} {OF_LAST}")).as_call());
@@ -78,7 +78,7 @@ fn reads_of_two_shards() -> [String; 2] {
 
 #[test]
 fn the_responses_to_a_pipeline_of_reads_become_available_together() {
-    let mut world = World::new(1, 3);
+    let mut world = Fixture::new(1, 3);
     let mut client = submit_while_the_last_shard_stalls(&mut world, &reads_of_two_shards());
     assert!(client.poll().is_pending());
     world.cluster.stalled.borrow_mut().clear();
@@ -88,7 +88,7 @@ fn the_responses_to_a_pipeline_of_reads_become_available_together() {
 
 #[test]
 fn a_stalled_shard_delays_the_earlier_reads_of_a_pipeline_only_briefly() {
-    let mut world = World::new(1, 3);
+    let mut world = Fixture::new(1, 3);
     let mut client = submit_while_the_last_shard_stalls(&mut world, &reads_of_two_shards());
     assert!(client.poll().is_pending());
     world.advance(WAIT_MAX);
@@ -102,10 +102,10 @@ fn a_read_does_not_wait_for_a_write_a_later_read_or_the_end_of_a_long_pipeline()
     let mut long = Vec::from_iter((0..READS_MAX).map(|_| healthy.clone()));
     long.push(stalled.clone());
     for commands in [write, long] {
-        let mut world = World::new(1, 3);
+        let mut world = Fixture::new(1, 3);
         assert!(submit_while_the_last_shard_stalls(&mut world, &commands).poll().is_ready());
     }
-    let mut world = World::new(1, 3);
+    let mut world = Fixture::new(1, 3);
     let mut client = submit_while_the_last_shard_stalls(&mut world, &[]);
     client.session.submit(call(&healthy).as_call());
     assert!(client.session.poll_answer(&mut Context::from_waker(Waker::noop())).is_pending());
@@ -116,7 +116,7 @@ fn a_read_does_not_wait_for_a_write_a_later_read_or_the_end_of_a_long_pipeline()
 
 #[test]
 fn a_large_response_does_not_wait_for_the_other_reads_of_its_pipeline() {
-    let mut world = World::new(1, 3);
+    let mut world = Fixture::new(1, 3);
     let mut writer = world.open();
     writer.session.submit(call(&format!("SET {OF_FIRST} {}", "v".repeat(MIB))).as_call());
     world.answers(&mut writer);
@@ -126,9 +126,9 @@ fn a_large_response_does_not_wait_for_the_other_reads_of_its_pipeline() {
 
 #[test]
 fn a_partly_failed_divided_write_has_an_unknown_outcome() {
-    let mut world = World::new(1, 3);
+    let mut world = Fixture::new(1, 3);
     let mut client = world.open();
-    let mut ask = |world: &mut World, name: &str| {
+    let mut ask = |world: &mut Fixture, name: &str| {
         client.session.submit(call(&format!("{name} {OF_FIRST} {OF_LAST}")).as_call());
         world.answers(&mut client).remove(0)
     };
@@ -143,7 +143,7 @@ fn a_partly_failed_divided_write_has_an_unknown_outcome() {
 
 #[test]
 fn a_gathered_write_is_sent_ahead_of_a_read_or_after_a_timeout() {
-    let mut world = World::new(1, 3);
+    let mut world = Fixture::new(1, 3);
     let mut client = world.open();
     let mut others = Vec::from_iter((0..16).map(|_| world.open()));
     client.session.submit(call("GET k").as_call());

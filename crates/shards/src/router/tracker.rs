@@ -15,7 +15,7 @@ use super::client::Client;
 use super::exchange::{BoxedRequest, SessionId};
 use super::routes::{Routes, UpstreamId};
 use super::saved_request::Work;
-use super::shared::Shared;
+use super::shared::RouterState;
 
 /// A client's `CLIENT TRACKING` settings, which the router replays to each member that it connects
 /// to.
@@ -26,7 +26,7 @@ pub(super) struct Tracking {
 }
 
 pub(super) struct RoutedTracker {
-    shared: Rc<Shared>,
+    shared: Rc<RouterState>,
     id: SessionId,
     queue: Weak<Invalidations>,
     /// The client's tracker on the root group. In a sharded cluster it tracks no keys, but it
@@ -85,7 +85,7 @@ impl Client {
 
 /// Fails if a stalled member has a long queue. Requests for tracking have no response, so the
 /// front-end's limit on unanswered commands does not bound them.
-fn check_queues(shared: &Shared) -> Result<(), Error> {
+fn check_queues(shared: &RouterState) -> Result<(), Error> {
     let routes = &shared.table.borrow().routes;
     for upstream in routes.shards().filter_map(|shard| routes.current(shard)) {
         if upstream.exchange.queued_bytes.load(Ordering::Relaxed) > BUFFER_POOL_BYTES_MIN {
@@ -101,7 +101,7 @@ impl RoutedTracker {
     /// Enables tracking for session `id` on every connected shard. Invalidations are delivered to
     /// `queue`. `root` is the session's tracker on the root group, which uses the same queue.
     pub(super) fn begin(
-        shared: &Rc<Shared>,
+        shared: &Rc<RouterState>,
         id: SessionId,
         queue: Weak<Invalidations>,
         root: Box<dyn Tracker>,

@@ -16,7 +16,7 @@ use quorate_api::{
 };
 
 use super::divide::{reduce_command, reduce_transaction};
-use super::exchange::{BoxedRequest, Caller, SessionId, Waiting};
+use super::exchange::{BoxedRequest, SessionId, SessionSettings, WaitState};
 use super::group_set::GroupSet;
 use super::part::{Part, PartScope, first_slot_of};
 use super::routes::{ROOT_UPSTREAM, Routes, UpstreamId};
@@ -40,7 +40,7 @@ pub(super) struct UpstreamSession {
     pub(super) sent: VecDeque<PartId>,
     /// The session settings that were last sent to the member. They are resent only when they
     /// change.
-    sent_settings: Option<(Rc<Caller>, Consistency)>,
+    sent_settings: Option<(Rc<SessionSettings>, Consistency)>,
     /// The client previously used another member of the same shard, and this member may lag behind
     /// that one. Stale reads are upgraded to linearizable reads until a request succeeds on this
     /// member or the member has caught up, so that the client never sees older data.
@@ -150,7 +150,7 @@ impl UpstreamSessions {
         let session = self.find_or_insert(upstream, shard);
         if session.sent_settings.is_none() {
             session.sent_settings = Some(Default::default());
-            routes.queue_boxed(upstream, id, BoxedRequest::Caller(Caller::default()));
+            routes.queue_boxed(upstream, id, BoxedRequest::Caller(SessionSettings::default()));
         }
         routes.queue_boxed(upstream, id, request);
     }
@@ -296,8 +296,10 @@ impl UpstreamSessions {
         if !is_unchanged {
             session.sent_settings = Some((Rc::clone(caller), consistency));
         }
-        let new_settings = (!is_unchanged)
-            .then(|| Caller { consistency: Some(consistency), ..Caller::clone(caller) });
+        let new_settings = (!is_unchanged).then(|| SessionSettings {
+            consistency: Some(consistency),
+            ..SessionSettings::clone(caller)
+        });
         self.used_groups.add(part.shard);
         if upstream == ROOT_UPSTREAM
             && let Some(root) = &mut self.root
@@ -306,7 +308,7 @@ impl UpstreamSessions {
                 Some(scope) => root.set_scope(scope),
                 None => root.forget_scope(),
             }
-            if let Some(Caller { consistency, acl_version, sender }) = new_settings {
+            if let Some(SessionSettings { consistency, acl_version, sender }) = new_settings {
                 root.set_consistency(consistency);
                 root.act_under(acl_version.unwrap_or(AclVersion::TRUSTED));
                 if let Some(sender) = sender {
@@ -376,8 +378,8 @@ impl UpstreamSessions {
         match (&part.target, &mut saved.blocked) {
             (_, Some(blocked)) => {
                 blocked.is_recalled = false;
-                if blocked.waiting != Waiting::No {
-                    blocked.waiting = Waiting::MayBeServed;
+                if blocked.waiting != WaitState::No {
+                    blocked.waiting = WaitState::MayBeServed;
                 }
                 Rewrite::Command(spec, blocked.args(spec, args, routes.env.clock.now()))
             }

@@ -19,7 +19,7 @@ use std::time::Duration;
 use quorate_env::clock::Sleep;
 use quorate_env::{Clock, Mono};
 
-use super::exchange::Gathered;
+use super::exchange::PendingExchanges;
 
 /// The longest time for which a write waits for other clients. A round's first write may arrive
 /// just after the previous round was sent, so this must exceed a commit plus the clients' round
@@ -52,7 +52,7 @@ struct Counts {
 #[derive(Default)]
 pub(super) struct Rounds {
     open: Counts,
-    gathered: Gathered,
+    gathered: PendingExchanges,
     /// The time at which the open round times out. `None` until the round begins to wait.
     deadline: Option<Mono>,
     /// The deadline for the clients of earlier rounds to write again, set once all those rounds are
@@ -107,7 +107,7 @@ impl Rounds {
     }
 
     /// Opens the next round, and returns the batches that have waited in the previous round.
-    fn begin_next(&mut self, clock: &dyn Clock) -> Gathered {
+    fn begin_next(&mut self, clock: &dyn Clock) -> PendingExchanges {
         self.active = self.unanswered;
         if self.open.clients > 0 && self.active >= CLIENTS_MIN {
             self.sent_at = clock.now();
@@ -124,7 +124,7 @@ impl Rounds {
 #[derive(Default)]
 pub(super) struct WriteRounds {
     shared: Arc<Mutex<Rounds>>,
-    local: Unreported,
+    local: PendingCounts,
     /// The router at which a round begins to wait is responsible for the round's deadline.
     timer: Option<(Mono, Sleep)>,
 }
@@ -132,13 +132,13 @@ pub(super) struct WriteRounds {
 /// The changes to the write round counts that a router has accumulated since it last locked the
 /// shared state.
 #[derive(Default)]
-struct Unreported {
+struct PendingCounts {
     epoch: Epoch,
     queued: Counts,
     answered: usize,
 }
 
-impl Unreported {
+impl PendingCounts {
     fn add_to<'a>(
         &mut self,
         shared: &'a Mutex<Rounds>,
@@ -166,7 +166,7 @@ impl Unreported {
 
 impl WriteRounds {
     pub(super) fn new(shared: Arc<Mutex<Rounds>>) -> Self {
-        Self { shared, local: Unreported::default(), timer: None }
+        Self { shared, local: PendingCounts::default(), timer: None }
     }
 
     /// Records that a request of any kind was appended to a batch.
@@ -217,8 +217,8 @@ impl WriteRounds {
         shards: usize,
         clock: &dyn Clock,
         cx: &mut Context<'_>,
-        gather: impl FnOnce(&mut Gathered),
-    ) -> Option<Gathered> {
+        gather: impl FnOnce(&mut PendingExchanges),
+    ) -> Option<PendingExchanges> {
         let mut rounds = self.local.add_to(&self.shared, clock);
         if rounds.open.requests == 0 {
             self.timer = None;

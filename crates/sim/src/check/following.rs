@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_api::acl::Known;
+use quorate_api::acl::StoredUser;
 use quorate_api::prefix::PrefixSet;
 use quorate_api::shards::ShardId;
 use quorate_api::status::{MemberStatus, Role, Wish};
@@ -29,7 +29,7 @@ pub const WITHIN: Duration = Duration::from_secs(35);
 /// The configuration that the shards copy from the root group.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Copied {
-    users: Vec<Arc<Known>>,
+    users: Vec<Arc<StoredUser>>,
     libraries: Option<Vec<Bytes>>,
     events: KeyEvents,
     eviction: EvictionSettings,

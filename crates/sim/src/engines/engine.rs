@@ -9,8 +9,8 @@ use std::sync::{Arc, Mutex, PoisonError};
 use bytes::Bytes;
 use quorate_engine::engine::Visitor;
 use quorate_engine::{
-    Background, Deferral, Engine, EngineError, EngineStats, Fetch, Fetched, Found, MemoryEngine,
-    Prefetch, Reader, Replaced, View, Work, WorkKind,
+    Background, DeferReason, Engine, EngineError, EngineStats, FetchJob, FetchResult, FoundValue,
+    MemoryEngine, OldRecord, Prefetch, Reader, View, Work, WorkKind,
 };
 
 use super::state::State;
@@ -56,21 +56,21 @@ impl Resident {
 }
 
 impl Reader for Resident {
-    fn get(&self, key: &[u8]) -> Result<Option<Found<'_>>, EngineError> {
-        if self.knows(key) { self.content.get(key) } else { Err(Deferral::NotInMemory.into()) }
+    fn get(&self, key: &[u8]) -> Result<Option<FoundValue<'_>>, EngineError> {
+        if self.knows(key) { self.content.get(key) } else { Err(DeferReason::NotInMemory.into()) }
     }
 
     fn visit(&self, from: &[u8], to: &[u8], visitor: Visitor<'_>) -> Result<(), EngineError> {
         if self.all_known {
             self.content.visit(from, to, visitor)
         } else {
-            Err(Deferral::NotInMemory.into())
+            Err(DeferReason::NotInMemory.into())
         }
     }
 
     fn visit_back(&self, from: &[u8], to: &[u8], visitor: Visitor<'_>) -> Result<(), EngineError> {
         let content = self.all_known.then_some(&self.content);
-        content.map_or(Err(Deferral::NotInMemory.into()), |content| {
+        content.map_or(Err(DeferReason::NotInMemory.into()), |content| {
             content.visit_back(from, to, visitor)
         })
     }
@@ -110,7 +110,7 @@ impl WaitingEngine {
 }
 
 impl Reader for WaitingEngine {
-    fn get(&self, key: &[u8]) -> Result<Option<Found<'_>>, EngineError> {
+    fn get(&self, key: &[u8]) -> Result<Option<FoundValue<'_>>, EngineError> {
         self.resident.content.get(key)
     }
 
@@ -134,11 +134,11 @@ impl Engine for WaitingEngine {
         self.resident.plain.insert(key.to_vec());
     }
 
-    fn replaced(&self, key: &[u8]) -> Result<Replaced<'_>, EngineError> {
+    fn replaced(&self, key: &[u8]) -> Result<OldRecord<'_>, EngineError> {
         if !self.resident.knows(key) && self.resident.plain.contains(key) {
-            return Ok(Replaced::Plain);
+            return Ok(OldRecord::Plain);
         }
-        self.get(key).map(Replaced::from)
+        self.get(key).map(OldRecord::from)
     }
 
     fn delete(&mut self, key: &[u8]) -> Result<(), EngineError> {
@@ -240,7 +240,7 @@ impl Engine for WaitingEngine {
 }
 
 impl Background for WaitingEngine {
-    fn fetch(&mut self, needs: &[Prefetch]) -> Option<Fetch> {
+    fn fetch(&mut self, needs: &[Prefetch]) -> Option<FetchJob> {
         // Like the filters of a real engine, this recognizes most keys that do not exist.
         let is_told = |key: &[u8]| key.last().is_none_or(|last| last % 4 > 0);
         let is_absent =
@@ -257,13 +257,15 @@ impl Background for WaitingEngine {
         // A worker thread runs this read at a time that the simulator chooses. The read only
         // verifies the files, because the values are in memory.
         let read = move || match cold.iter().try_for_each(|key| state.probe(key)) {
-            Ok(()) => Fetched::new(epoch, cold.into_iter().map(|key| (key.into(), None)).collect()),
-            Err(error) => Fetched::failed(error),
+            Ok(()) => {
+                FetchResult::new(epoch, cold.into_iter().map(|key| (key.into(), None)).collect())
+            }
+            Err(error) => FetchResult::failed(error),
         };
-        Some(Fetch::new(read))
+        Some(FetchJob::new(read))
     }
 
-    fn admit(&mut self, fetched: Fetched) {
+    fn admit(&mut self, fetched: FetchResult) {
         let (epoch, records) = fetched.into_parts();
         if epoch == self.epoch {
             self.resident.known.extend(records.into_iter().map(|(key, _)| key.into_vec()));

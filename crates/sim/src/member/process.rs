@@ -9,7 +9,7 @@ use std::sync::Arc;
 use quorate_api::Api as _;
 use quorate_api::shards::ShardId;
 use quorate_env::Env;
-use quorate_node::shards::{ShardStarter, Starting};
+use quorate_node::shards::{ShardStarter, StartFuture};
 use quorate_node::{Config, Node, StartError};
 
 use crate::check::whole;
@@ -69,7 +69,7 @@ impl Drop for Running {
 struct Starter(u64);
 
 impl ShardStarter for Starter {
-    fn start(&self, env: &Env, config: Config) -> Starting {
+    fn start(&self, env: &Env, config: Config) -> StartFuture {
         let process = PROCESSES.with_borrow(|all| all.get(&self.0)?.upgrade());
         let process = process.expect("no task outlives its process");
         let shard = ShardId(config.sharding.shard());

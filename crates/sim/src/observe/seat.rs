@@ -12,10 +12,8 @@ use quorate_api::shards::ShardId;
 use quorate_consensus::observer::{self, AppendedEntry, GroupObserver};
 use quorate_consensus::{Index, MembershipConfig, NodeId, Term};
 use quorate_keyspace::snapshot::export;
-use quorate_keyspace::{Keyspace, Spent};
-use quorate_node::observer::{
-    Activity, AppliedEntryId, ReplicatedGroupMetadata, SimulationObserver,
-};
+use quorate_keyspace::{Keyspace, WorkDone};
+use quorate_node::observer::{Activity, AppliedEntryId, Catalog, SimulationObserver};
 use quorate_node::shards::ShardSplitPhase;
 
 use super::standing::ShardMetadata;
@@ -188,12 +186,7 @@ impl GroupObserver for MemberObserver {
 }
 
 impl SimulationObserver for MemberObserver {
-    fn has_catalog(
-        &self,
-        _: NodeId,
-        catalog: &ReplicatedGroupMetadata,
-        configuration: &MembershipConfig,
-    ) {
+    fn has_catalog(&self, _: NodeId, catalog: &Catalog, configuration: &MembershipConfig) {
         self.watch.most_voters.update(|most| most.max(configuration.voters.len()));
         if let Some(shard) = self.group.filter(|group| *group != ShardId::ROOT) {
             self.watch.removals.borrow_mut().see_swap(shard, configuration);
@@ -261,7 +254,7 @@ impl SimulationObserver for MemberObserver {
         }
     }
 
-    fn turned(&self, node: NodeId, spent: Spent) {
+    fn turned(&self, node: NodeId, spent: WorkDone) {
         self.watch.most_excess.update(|most| most.max(spent.excess));
         if let Some(violation) = crate::check::turns::check(node, spent) {
             self.check(|_| Some(violation));

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use quorate_api::shards::{KeySet, ShardId};
 use quorate_consensus::MembershipConfig;
-use quorate_node::observer::ReplicatedGroupMetadata;
+use quorate_node::observer::Catalog;
 use quorate_node::shards::ShardSplitPhase;
 
 use crate::fault::Moment;
@@ -34,7 +34,7 @@ impl ShardMetadata {
     /// Extracts the metadata for a member of `own`, in a cluster that started with `first_shards`.
     pub(super) fn of(
         (own, first_shards): (ShardId, u16),
-        catalog: &ReplicatedGroupMetadata,
+        catalog: &Catalog,
         configuration: &MembershipConfig,
     ) -> Self {
         let (record, layout) = (catalog.split(), catalog.layout());

@@ -30,7 +30,7 @@ use std::io;
 use std::sync::Arc;
 use std::task::Waker;
 
-use quorate_env::net::Connecting;
+use quorate_env::net::ConnectFuture;
 use quorate_env::{Listener, Net};
 
 use self::backlog::Backlog;
@@ -116,7 +116,7 @@ impl Net for SimNet {
         Ok(Box::new(SimListener { shared, life, port, addr }))
     }
 
-    fn connect(&self, addr: &str) -> Connecting {
+    fn connect(&self, addr: &str) -> ConnectFuture {
         if self.life.is_dead() {
             return Box::pin(std::future::pending());
         }

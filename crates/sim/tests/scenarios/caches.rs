@@ -347,11 +347,11 @@ fn no_outdated_value_stays_in_a_cache_whatever_happens_to_its_node() {
 #[cfg(feature = "planted-bugs")]
 #[test]
 fn a_node_that_lets_its_clients_keep_their_caches_is_found() {
-    use quorate_consensus::planted::{Planted, plant};
+    use quorate_consensus::planted::{PlantedBug, plant};
 
     for (bug, fault) in [
-        (Planted::CutOffKeepsCaches, Fault::CutOff),
-        (Planted::SnapshotKeepsCaches, Fault::Snapshot),
+        (PlantedBug::CutOffKeepsCaches, Fault::CutOff),
+        (PlantedBug::SnapshotKeepsCaches, Fault::Snapshot),
     ] {
         plant(Some(bug));
         // Not every run leaves an outdated value in a cache.

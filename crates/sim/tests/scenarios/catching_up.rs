@@ -238,9 +238,9 @@ fn a_snapshot_resumes_after_a_link_that_breaks_or_is_cut_for_a_while() {
 #[cfg(feature = "planted-bugs")]
 #[test]
 fn a_snapshot_that_resumes_behind_lost_pieces_is_not_installed() {
-    use quorate_consensus::planted::{Planted, plant};
+    use quorate_consensus::planted::{PlantedBug, plant};
 
-    plant(Some(Planted::ResumeSkipsLostPieces));
+    plant(Some(PlantedBug::ResumeSkipsLostPieces));
     let mut sim = alone(EngineKind::Disk, 2, 4 * MIB, |_, _| ());
     sim.start(2);
     sim.run_for(Duration::from_millis(3500));

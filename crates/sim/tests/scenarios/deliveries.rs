@@ -258,13 +258,13 @@ fn only_an_element_whose_delivery_a_death_interrupts_is_lost_and_none_is_deliver
 #[cfg(feature = "planted-bugs")]
 #[test]
 fn the_checker_finds_a_planted_violation_of_each_rule() {
-    use quorate_consensus::planted::{Planted, plant};
+    use quorate_consensus::planted::{PlantedBug, plant};
 
     for (bug, fault, evidence) in [
-        (Planted::PopsUnconfirmed, Fault::SilentDeath, "is lost"),
-        (Planted::PopTimesOutEarly, Fault::Outage(6), "is lost"),
-        (Planted::ElementNotReturned, Fault::CutOff, "is lost"),
-        (Planted::ElementReturnedTwice, Fault::CutOff, "is there twice"),
+        (PlantedBug::PopsUnconfirmed, Fault::SilentDeath, "is lost"),
+        (PlantedBug::PopTimesOutEarly, Fault::Outage(6), "is lost"),
+        (PlantedBug::ElementNotReturned, Fault::CutOff, "is lost"),
+        (PlantedBug::ElementReturnedTwice, Fault::CutOff, "is there twice"),
     ] {
         plant(Some(bug));
         let finds =

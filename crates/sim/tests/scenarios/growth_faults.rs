@@ -324,14 +324,14 @@ fn the_parent_keeps_the_keys_and_not_the_slots_of_a_child_that_cannot_begin() {
 #[cfg(feature = "planted-bugs")]
 #[test]
 fn the_planted_bugs_of_splits_are_found() {
-    use quorate_consensus::planted::Planted;
+    use quorate_consensus::planted::PlantedBug;
 
     for (bug, holds) in [
-        (Planted::NoCheckAtApply, pushes_keep_their_order as fn(u64) -> bool),
-        (Planted::RepeatOvertakes, pushes_keep_their_order),
-        (Planted::ReadOvertakesSplit, a_late_member_reads_nothing_old),
-        (Planted::SlotsBackAfterTimeout, no_timeout_gives_slots_back),
-        (Planted::RemovalBeforeSplitEnds, an_adoption_finds_all_keys),
+        (PlantedBug::NoCheckAtApply, pushes_keep_their_order as fn(u64) -> bool),
+        (PlantedBug::RepeatOvertakes, pushes_keep_their_order),
+        (PlantedBug::ReadOvertakesSplit, a_late_member_reads_nothing_old),
+        (PlantedBug::SlotsBackAfterTimeout, no_timeout_gives_slots_back),
+        (PlantedBug::RemovalBeforeSplitEnds, an_adoption_finds_all_keys),
     ] {
         let play = |seed| crate::random::ensure(holds(seed), || "a promise is broken".to_owned());
         assert!(crate::random::finds(bug, 1..30, play), "{bug:?} was not found");

@@ -284,9 +284,9 @@ fn blocked_clients_that_an_entry_left_unserved_are_served_before_later_pops() {
 #[cfg(feature = "planted-bugs")]
 #[test]
 fn a_leader_that_refuses_or_skips_blocked_clients_left_unserved_by_an_entry_is_found() {
-    use quorate_consensus::planted::{Planted, plant};
+    use quorate_consensus::planted::{PlantedBug, plant};
 
-    for bug in [Planted::AttemptRefusedBehindPush, Planted::LeftClientsOvertaken] {
+    for bug in [PlantedBug::AttemptRefusedBehindPush, PlantedBug::LeftClientsOvertaken] {
         plant(Some(bug));
         let passes = passes_a_chain_that_no_entry_holds();
         plant(None);

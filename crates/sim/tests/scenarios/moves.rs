@@ -463,17 +463,17 @@ fn a_shard_is_not_moved_off_a_node_that_it_can_still_reach() {
 #[cfg(feature = "planted-bugs")]
 #[test]
 fn machines_that_move_shards_too_early_are_found() {
-    use quorate_consensus::planted::{Planted, plant};
+    use quorate_consensus::planted::{PlantedBug, plant};
 
     for (bug, property) in
-        [(Planted::DropsOnRootsWish, "let go"), (Planted::MoveTakesVoteFirst, "vote first")]
+        [(PlantedBug::DropsOnRootsWish, "let go"), (PlantedBug::MoveTakesVoteFirst, "vote first")]
     {
         plant(Some(bug));
         let found = crate::shards::broken(&move_to_machines_that_are_cut_off());
         plant(None);
         assert!(found.contains(&property), "{bug:?}: only {found:?}");
     }
-    plant(Some(Planted::HealsOnOwnWord));
+    plant(Some(PlantedBug::HealsOnOwnWord));
     let kept = lose_one_link_of_the_root();
     plant(None);
     assert!(kept < 4);

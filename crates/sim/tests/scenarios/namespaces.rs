@@ -148,7 +148,7 @@ fn assert_filled(sim: &mut Sim, node: u64, context: &str) {
 
 /// Asserts that `scenario` fails with `bug` within `seeds` seeds, and passes without the bug.
 #[cfg(feature = "planted-bugs")]
-fn assert_found(bug: quorate_consensus::planted::Planted, seeds: u64, scenario: fn(u64)) {
+fn assert_found(bug: quorate_consensus::planted::PlantedBug, seeds: u64, scenario: fn(u64)) {
     let play = |seed: u64| {
         std::panic::catch_unwind(move || scenario(seed))
             .map_err(|_| "the scenario has failed with the message above".to_owned())

@@ -463,11 +463,11 @@ fn after_an_election_under_load_all_commands_were_in_order_and_all_accounts_are_
 #[cfg(feature = "planted-bugs")]
 #[test]
 fn a_leaked_permit_and_a_read_that_overtakes_its_waiting_write_are_found() {
-    use quorate_consensus::planted::{Planted, plant};
+    use quorate_consensus::planted::{PlantedBug, plant};
 
     for (bug, evidence) in [
-        (Planted::PermitLeaksAtElection, "has leaked"),
-        (Planted::ReadOvertakesWaitingWrite, "has seen"),
+        (PlantedBug::PermitLeaksAtElection, "has leaked"),
+        (PlantedBug::ReadOvertakesWaitingWrite, "has seen"),
     ] {
         plant(Some(bug));
         let outcome = load_through_an_election(1);

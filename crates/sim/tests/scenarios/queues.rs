@@ -107,9 +107,9 @@ fn nothing_more_is_popped_for_a_client_whose_node_learns_late_that_it_was_served
 #[cfg(feature = "planted-bugs")]
 #[test]
 fn a_node_that_registers_its_blocked_clients_too_early_is_found() {
-    use quorate_consensus::planted::{Planted, plant};
+    use quorate_consensus::planted::{PlantedBug, plant};
 
-    plant(Some(Planted::TicketsHandedInEarly));
+    plant(Some(PlantedBug::TicketsHandedInEarly));
     let left: Vec<Frame> = RACE_SEEDS.map(|seed| left_of_two(seed, Fault::CutOff)).collect();
     plant(None);
     assert!(left.contains(&Frame::Int(0)), "not found: {left:?}");

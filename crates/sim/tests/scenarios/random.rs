@@ -47,7 +47,7 @@ pub(crate) fn check_seeds(name: &str, count: u64, play: impl Fn(u64) -> Verdict)
 /// Returns true if one of `seeds` exposes `bug`, and asserts that this seed passes without the bug.
 #[cfg(feature = "planted-bugs")]
 pub(crate) fn finds(
-    bug: quorate_consensus::planted::Planted,
+    bug: quorate_consensus::planted::PlantedBug,
     mut seeds: impl Iterator<Item = u64>,
     play: impl Fn(u64) -> Verdict,
 ) -> bool {

@@ -9,8 +9,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use bytes::Bytes;
 use quorate_engine::engine::Visitor;
 use quorate_engine::{
-    Background, Engine, EngineError, EngineFactory, EngineKind, EngineStats, Fetched, Found,
-    Reader, View,
+    Background, Engine, EngineError, EngineFactory, EngineKind, EngineStats, FetchResult,
+    FoundValue, Reader, View,
 };
 
 /// The key whose record is read with a corrupted last byte.
@@ -84,7 +84,7 @@ struct CorruptingReader<T> {
 
 impl<T> CorruptingReader<T> {
     /// The wrong value that is read instead of `value`.
-    fn rotten(&self, key: &[u8], value: &Found<'_>) -> Option<Bytes> {
+    fn rotten(&self, key: &[u8], value: &FoundValue<'_>) -> Option<Bytes> {
         let rots = self.rot.0.load(Ordering::Relaxed) == self.number && key.ends_with(KEY);
         let mut changed = if rots { value.to_vec() } else { Vec::new() };
         *changed.last_mut()? ^= 1;
@@ -93,15 +93,15 @@ impl<T> CorruptingReader<T> {
 }
 
 impl<T: Reader> Reader for CorruptingReader<T> {
-    fn get(&self, key: &[u8]) -> Result<Option<Found<'_>>, EngineError> {
+    fn get(&self, key: &[u8]) -> Result<Option<FoundValue<'_>>, EngineError> {
         let found = self.inner.get(key)?;
-        Ok(found.map(|value| self.rotten(key, &value).map_or(value, Found::Given)))
+        Ok(found.map(|value| self.rotten(key, &value).map_or(value, FoundValue::Given)))
     }
 
     fn visit(&self, from: &[u8], to: &[u8], visitor: Visitor<'_>) -> Result<(), EngineError> {
         self.inner.visit(from, to, &mut |key, value| -> ControlFlow<()> {
             match self.rotten(key, value) {
-                Some(changed) => visitor(key, &Found::Given(changed)),
+                Some(changed) => visitor(key, &FoundValue::Given(changed)),
                 None => visitor(key, value),
             }
         })
@@ -110,7 +110,7 @@ impl<T: Reader> Reader for CorruptingReader<T> {
     fn visit_back(&self, from: &[u8], to: &[u8], visitor: Visitor<'_>) -> Result<(), EngineError> {
         self.inner.visit_back(from, to, &mut |key, value| -> ControlFlow<()> {
             match self.rotten(key, value) {
-                Some(changed) => visitor(key, &Found::Given(changed)),
+                Some(changed) => visitor(key, &FoundValue::Given(changed)),
                 None => visitor(key, value),
             }
         })
@@ -126,7 +126,7 @@ impl View for CorruptingReader<Box<dyn View>> {
         self.inner.remember_ranges();
     }
 
-    fn take_fetched(&mut self) -> Fetched {
+    fn take_fetched(&mut self) -> FetchResult {
         self.inner.take_fetched()
     }
 }

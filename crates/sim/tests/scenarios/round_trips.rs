@@ -403,7 +403,7 @@ fn the_commit_index_of_a_new_leader_commits_no_entry_of_the_old_one() {
 #[cfg(feature = "planted-bugs")]
 #[test]
 fn a_wrong_shortcut_of_each_kind_is_found() {
-    use quorate_consensus::planted::{Planted, plant};
+    use quorate_consensus::planted::{PlantedBug, plant};
 
     let late_view = || {
         let (mut sim, [leader, _]) = apart(EngineKind::Memory);
@@ -413,14 +413,14 @@ fn a_wrong_shortcut_of_each_kind_is_found() {
     let is_committed = |seed| {
         !std::panic::catch_unwind(|| deposed_leader_replies_truthfully(seed)).unwrap_or(false)
     };
-    let checks: [(Planted, &dyn Fn() -> bool); 5] = [
-        (Planted::AnyAskerConfirms, &|| read_in_a_minority_of_five() == bulk("old")),
-        (Planted::AnswerServesLaterReads, &|| {
+    let checks: [(PlantedBug, &dyn Fn() -> bool); 5] = [
+        (PlantedBug::AnyAskerConfirms, &|| read_in_a_minority_of_five() == bulk("old")),
+        (PlantedBug::AnswerServesLaterReads, &|| {
             (1..5).any(|seed| read_behind_another(seed) == bulk("old"))
         }),
-        (Planted::CommitWithoutTerm, &|| (1..9).any(is_committed)),
-        (Planted::ViewTakenLate, &late_view),
-        (Planted::CarriedTwice, &|| left_of_two_pushes() == Frame::Int(0)),
+        (PlantedBug::CommitWithoutTerm, &|| (1..9).any(is_committed)),
+        (PlantedBug::ViewTakenLate, &late_view),
+        (PlantedBug::CarriedTwice, &|| left_of_two_pushes() == Frame::Int(0)),
     ];
     let missed = checks.iter().filter(|(bug, is_found)| {
         plant(Some(*bug));

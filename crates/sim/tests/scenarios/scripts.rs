@@ -201,9 +201,9 @@ fn a_worker_threads_cached_vm_never_runs_a_replaced_function() {
     assert!(kept_vms_run_the_present_code());
     #[cfg(feature = "planted-bugs")]
     {
-        use quorate_consensus::planted::{Planted, plant};
+        use quorate_consensus::planted::{PlantedBug, plant};
 
-        plant(Some(Planted::KeptVmRunsOldFunction));
+        plant(Some(PlantedBug::KeptVmRunsOldFunction));
         assert!(!kept_vms_run_the_present_code());
         plant(None);
     }

@@ -137,12 +137,16 @@ fn the_leader_of_a_shard_copies_what_another_machine_has_left_half_done() {
 #[cfg(feature = "planted-bugs")]
 #[test]
 fn nodes_that_act_on_stale_state_or_fail_to_act_are_found() {
-    use quorate_consensus::planted::{Planted, plant};
+    use quorate_consensus::planted::{PlantedBug, plant};
 
     for (bug, play, property) in [
-        (Planted::RemovalOnStaleShard, remove_through_a_stale_shard as fn() -> Sim, "removed last"),
-        (Planted::RemovalOnStaleRoot, join_beside_a_stale_root, "stale root"),
-        (Planted::LeaderCopiesNothing, change_a_user_and_die, "copies"),
+        (
+            PlantedBug::RemovalOnStaleShard,
+            remove_through_a_stale_shard as fn() -> Sim,
+            "removed last",
+        ),
+        (PlantedBug::RemovalOnStaleRoot, join_beside_a_stale_root, "stale root"),
+        (PlantedBug::LeaderCopiesNothing, change_a_user_and_die, "copies"),
     ] {
         plant(Some(bug));
         let found = broken(&play());

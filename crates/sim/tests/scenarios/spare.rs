@@ -148,11 +148,11 @@ fn subscribers_of_both_followers_hear_of_a_write_without_waiting_for_a_heartbeat
 #[cfg(feature = "planted-bugs")]
 #[test]
 fn a_bundle_that_waits_and_a_spare_follower_that_blocks_are_found() {
-    use quorate_consensus::planted::{Planted, plant};
+    use quorate_consensus::planted::{PlantedBug, plant};
 
-    plant(Some(Planted::OverdueBundleWaits));
+    plant(Some(PlantedBug::OverdueBundleWaits));
     assert!(write_without_the_prompt_follower() >= MOMENT);
-    plant(Some(Planted::SpareWritesOnLoop));
+    plant(Some(PlantedBug::SpareWritesOnLoop));
     assert!(!(1..6).all(reads_go_on_while_all_disks_hang));
     plant(None);
 }

@@ -14,7 +14,7 @@ use quorate_api::slot::slot;
 use quorate_api::{AdminReply, Answer, Api as _, Error, OwnedCall, Reply};
 use quorate_engine::EngineKind;
 use quorate_node::Node;
-use quorate_node::shards::{Layout, NodeShardingRole, RequestedSplitOutcome, ShardSplitPhase};
+use quorate_node::shards::{Layout, NodeShardingRole, ShardSplitPhase, SplitDecision};
 use quorate_sim::world::Kill;
 
 use crate::sim::{LONG, Sim, ok};
@@ -314,7 +314,7 @@ fn a_plan_is_cancelled_and_the_next_one_has_the_same_child() {
         sim.stop(2, Kill::Power);
         sim.start(3);
         sim.run_for(Duration::from_secs(3));
-        change_layout(&mut sim, |layout| layout.wish = RequestedSplitOutcome::Cancel);
+        change_layout(&mut sim, |layout| layout.wish = SplitDecision::Cancel);
         comes_to_rest_with(&mut sim, parent.0);
         plan(&mut sim, parent);
         sim.start(2);
@@ -335,7 +335,7 @@ fn the_parent_adopts_the_slots_of_a_child_that_cannot_begin() {
         sim.run_for(Duration::from_secs(10));
         assert_eq!(ask(&mut sim, FIRST, &["GET", MOVES]), Err(Error::moved()), "no timeout");
         assert_eq!(ask(&mut sim, FIRST, &["SET", STAYS, STAYS]), Ok(Reply::Ok));
-        change_layout(&mut sim, |layout| layout.wish = RequestedSplitOutcome::Adopt);
+        change_layout(&mut sim, |layout| layout.wish = SplitDecision::Adopt);
         comes_to_rest_with(&mut sim, 1);
     }
 }

@@ -335,10 +335,10 @@ fn no_command_blocks_the_event_loop_with_the_disk_engine() {
 #[cfg(feature = "planted-bugs")]
 #[test]
 fn entries_and_scripts_without_a_budget_are_found() {
-    use quorate_consensus::planted::{Planted, plant};
+    use quorate_consensus::planted::{PlantedBug, plant};
 
     let mut data = Data::new(EngineKind::Memory);
-    plant(Some(Planted::NoBudget));
+    plant(Some(PlantedBug::NoBudget));
     let cases = [
         ("SINTERCARD 2 $s $s", Way::InTransaction),
         ("LREM $l 0 none", Way::BehindARename),
@@ -391,9 +391,9 @@ fn no_subscription_message_or_pubsub_query_blocks_the_event_loop() {
 #[cfg(feature = "planted-bugs")]
 #[test]
 fn messages_and_inquiries_without_a_budget_are_found() {
-    use quorate_consensus::planted::{Planted, plant};
+    use quorate_consensus::planted::{PlantedBug, plant};
 
-    plant(Some(Planted::NoBudget));
+    plant(Some(PlantedBug::NoBudget));
     let found = excess_of_messages();
     plant(None);
     assert!(found[1..].iter().all(|excess| *excess > EXCESS_MAX), "{found:?}");

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::pin::pin;
 use std::task::Poll;
 
-use quorate_env::cipher::{Cipher, Encrypted, Shown};
+use quorate_env::cipher::{Cipher, CredentialKind, EncryptedStream};
 use quorate_env::local::Network;
 use quorate_env::real::{Executor, env};
 use quorate_env::{Env, Net, Stream};
@@ -63,7 +63,8 @@ async fn connection() -> (Box<dyn Stream>, Box<dyn Stream>) {
 async fn meet(dialler: &Members, acceptor: &Members) -> io::Result<[[u8; 32]; 2]> {
     let (ours, theirs) = connection().await;
     let dialling = async {
-        let Encrypted { mut stream, binding } = dialler.dialled(ours, acceptor.shows()).await?;
+        let EncryptedStream { mut stream, binding } =
+            dialler.dialled(ours, acceptor.shows()).await?;
         stream.write_all(b"hello").await?;
         stream.flush().await?;
         let mut heard = [0; 5];
@@ -72,7 +73,7 @@ async fn meet(dialler: &Members, acceptor: &Members) -> io::Result<[[u8; 32]; 2]
         Ok(binding)
     };
     let accepting = async {
-        let Encrypted { mut stream, binding } = acceptor.accepted(theirs).await?;
+        let EncryptedStream { mut stream, binding } = acceptor.accepted(theirs).await?;
         let mut heard = [0; 5];
         stream.read_exact(&mut heard).await?;
         stream.write_all(&heard.to_ascii_uppercase()).await?;
@@ -88,7 +89,7 @@ fn both_ends_have_the_same_binding_and_each_connection_has_its_own() {
     run(async {
         let env = env();
         let (one, other) = (Members::new(&env).unwrap(), Members::new(&env).unwrap());
-        assert_eq!((one.shows(), one.is_required()), (Shown::Key, false));
+        assert_eq!((one.shows(), one.is_required()), (CredentialKind::Key, false));
         let [first, same] = meet(&one, &other).await.unwrap();
         let [second, _] = meet(&one, &other).await.unwrap();
         assert_eq!(first, same);

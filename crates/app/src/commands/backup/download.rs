@@ -12,7 +12,7 @@ use quorate_client::http::Server;
 use quorate_client::progress::{Progress, Unit};
 use quorate_env::real::Executor;
 use quorate_env::{Net, Stream};
-use quorate_offline::backup::{self, BackupError, Checked, Contents, Unpacker};
+use quorate_offline::backup::{self, BackupError, BlockReader, Checked, Contents};
 use tokio::io::AsyncReadExt as _;
 
 /// The download fails if the node sends nothing for this long.
@@ -122,7 +122,7 @@ impl Transfer {
         // needed.
         while let Ok(piece) = self.pieces.recv() {
             self.start.extend(piece);
-            let contents = Unpacker::new(self.start.as_slice()).map(|it| it.contents().clone());
+            let contents = BlockReader::new(self.start.as_slice()).map(|it| it.contents().clone());
             if let Ok(contents) = contents {
                 return Ok((self, contents));
             }

@@ -6,7 +6,7 @@ mod writes;
 use std::io::Write;
 
 use quorate_backup::archive::{
-    self, ArchiveError, ArchiveItem, Entries, Gap, Group, Point, exact_time,
+    self, ArchiveError, ArchiveItem, Entries, Gap, Group, RecoveryPoint, exact_time,
 };
 use quorate_client::progress;
 use quorate_env::mux::Protocol;
@@ -96,7 +96,7 @@ struct Log<'a> {
     group: &'a Group,
     entries: Entries<'a>,
     /// The first entry that was read.
-    first: Option<Point>,
+    first: Option<RecoveryPoint>,
     next: Option<Line>,
     /// The number of files that could not be read.
     skipped: usize,
@@ -106,7 +106,7 @@ struct Log<'a> {
 
 /// The first writes of an entry that match, and how many more there are.
 struct Line {
-    point: Point,
+    point: RecoveryPoint,
     writes: Vec<FormattedWrite>,
     more: usize,
 }
@@ -172,7 +172,7 @@ impl Log<'_> {
     }
 
     fn show(&self, json: bool, out: &mut dyn Write) -> Result<(), Failure> {
-        let Some(Line { point: Point { index, at_ms }, writes, more }) = &self.next else {
+        let Some(Line { point: RecoveryPoint { index, at_ms }, writes, more }) = &self.next else {
             return Ok(());
         };
         if json {

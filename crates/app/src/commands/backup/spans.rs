@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::io::{self, ErrorKind, Write};
 use std::path::Path;
 
-use quorate_backup::archive::{self, Point, Span, exact_time};
+use quorate_backup::archive::{self, RecoveryPoint, Span, exact_time};
 use quorate_backup::{Destination, Directory, Encrypted, File, all_backups_among};
 use quorate_client::progress;
 use quorate_client::shown::for_shell;
@@ -62,7 +62,7 @@ pub(super) fn as_json(
     destination: &dyn Destination,
     clusters: &Clusters,
 ) -> Result<Value, Failure> {
-    let index = |point: Point| Some(point.index).filter(|index| *index > 0);
+    let index = |point: RecoveryPoint| Some(point.index).filter(|index| *index > 0);
     let object = |(cluster, Span { from, to })| {
         json!({
             "cluster": cluster, "from_index": index(from), "from_ms": from.at_ms,
@@ -107,10 +107,10 @@ pub(crate) fn is_outdated(backup: &Input) -> Result<bool, Failure> {
 
 /// Returns the latest point reached by any cluster in the location of `backup`, if `backup` was
 /// selected as the newest.
-pub(super) fn end_beside(backup: &Input) -> Result<Point, Failure> {
+pub(super) fn end_beside(backup: &Input) -> Result<RecoveryPoint, Failure> {
     match backup.stored.as_ref().filter(|_| backup.chosen.is_some()) {
         Some((destination, _)) => unless_forbidden(archive::end_of_all(&**destination)),
-        None => Ok(Point::default()),
+        None => Ok(RecoveryPoint::default()),
     }
 }
 

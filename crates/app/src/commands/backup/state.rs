@@ -16,7 +16,7 @@ use quorate_backup::{Destination, check_single_writer};
 use quorate_client::progress::{Progress, Unit};
 use quorate_env::disk::DirLock;
 use quorate_offline::archive::Replay;
-use quorate_offline::backup::{Contents, Header, Part, RestoreError, Unpacker};
+use quorate_offline::backup::{BlockReader, Contents, Header, Part, RestoreError};
 use quorate_offline::recover::Step;
 
 use super::input::Input;
@@ -247,7 +247,8 @@ pub(crate) fn visit_backup(
     let unusable = |error: RestoreError| failed(format!("{}: {error}", backup.name));
     let (dir, mut progress, bytes) = (EngineDir::new(scratch)?, Progress::new(), backup.bytes());
     let mut tell = |done| progress.show("loaded", Unit::Bytes, done, bytes);
-    let mut unpacker = backup.open().and_then(Unpacker::new).map_err(|it| unusable(it.into()))?;
+    let mut unpacker =
+        backup.open().and_then(BlockReader::new).map_err(|it| unusable(it.into()))?;
     loop {
         let loaded = Replay::load(&mut unpacker, dir.as_ref().map(EngineDir::path), &mut tell);
         take(&loaded.map_err(unusable)?).map_err(|error| within(scratch.parent, &error))?;

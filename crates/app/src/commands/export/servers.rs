@@ -9,10 +9,10 @@
 use quorate_api::backup::Target;
 use quorate_client::halt::key_name;
 use quorate_rdb::{Entry, Key, Kind, Quoted, Version};
-use quorate_script::portable::Server::{self, Redis, Valkey};
+use quorate_script::portable::ServerVersion::{self, Redis, Valkey};
 
 /// The releases that an export is for, in order.
-const ALL: [Server; 12] = [
+const ALL: [ServerVersion; 12] = [
     Redis(7, 0),
     Redis(7, 2),
     Redis(7, 4),
@@ -33,7 +33,7 @@ pub(super) struct Servers {
     /// A description of the servers that support the file's RDB version.
     by_version: &'static str,
     /// The servers that can load all content seen so far.
-    left: Vec<Server>,
+    left: Vec<ServerVersion>,
     /// Why the other servers can't load the file. Each reason has excluded at least one server.
     reasons: Vec<String>,
     /// The first key that a server can load only with its JSON module.
@@ -56,8 +56,8 @@ impl Servers {
     }
 
     /// Removes each server for which `refusal` returns a reason. `what` names the rejected content.
-    fn narrow(&mut self, what: &str, refusal: impl Fn(Server) -> Option<String>) {
-        let mut refusing = Vec::<(String, Vec<Server>)>::new();
+    fn narrow(&mut self, what: &str, refusal: impl Fn(ServerVersion) -> Option<String>) {
+        let mut refusing = Vec::<(String, Vec<ServerVersion>)>::new();
         self.left.retain(|server| {
             let Some(why) = refusal(*server) else { return true };
             match refusing.last_mut().filter(|(last, _)| *last == why) {
@@ -146,14 +146,14 @@ impl Servers {
 }
 
 /// Formats `servers` as ranges, such as "Redis 7.0 to Redis 7.4, Valkey 9.0".
-fn listed(servers: &[Server]) -> String {
-    let is_next = |one: &Server, next: &Server| {
+fn listed(servers: &[ServerVersion]) -> String {
+    let is_next = |one: &ServerVersion, next: &ServerVersion| {
         matches!((one, next), (Redis(..), Redis(..)) | (Valkey(..), Valkey(..)))
             && !ALL.iter().any(|between| one < between && between < next)
     };
     let runs = servers.chunk_by(is_next).filter_map(|run| match run {
         [first, .., last] => Some(format!("{first} to {last}")),
-        _ => run.first().map(Server::to_string),
+        _ => run.first().map(ServerVersion::to_string),
     });
     Vec::from_iter(runs).join(", ")
 }

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
-use quorate_env::net::{Connecting, Listener, Net, Resolving, Stream};
+use quorate_env::net::{ConnectFuture, Listener, Net, ResolveFuture, Stream};
 use quorate_env::peer::PeerState;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::sync::watch;
@@ -35,7 +35,7 @@ impl Net for FaultyNet {
         self.real.listen(addr)
     }
 
-    fn connect(&self, addr: &str) -> Connecting {
+    fn connect(&self, addr: &str) -> ConnectFuture {
         let (real, orders, addr) = (Arc::clone(&self.real), self.orders.clone(), addr.to_owned());
         Box::pin(async move {
             loop {
@@ -53,7 +53,7 @@ impl Net for FaultyNet {
         })
     }
 
-    fn resolve(&self, addr: &str) -> Resolving {
+    fn resolve(&self, addr: &str) -> ResolveFuture {
         self.real.resolve(addr)
     }
 

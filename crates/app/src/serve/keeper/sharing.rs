@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use quorate_api::audit::{Outcome, Record, Subject};
+use quorate_api::audit::{Category, Outcome, Record};
 use quorate_http::settings::ChangeRequest;
 use quorate_node::cluster_settings::{MAX_MEMORY, Publication, Update, VALUE_BYTES_MAX};
 
@@ -125,7 +125,7 @@ impl Keeper {
             Ok(()) => {
                 self.sources.cluster_wide.record(name, update, None);
                 tracing::info!("applied the cluster-wide `{command}`");
-                let record = || Record::new(Subject::Settings, "adopt").with(command);
+                let record = || Record::new(Category::Settings, "adopt").with(command);
                 self.audit.note(Outcome::Ok, record);
             }
             Err(warning) => {

@@ -2,7 +2,7 @@
 //! the next segment must be, and whether another segment is allowed.
 
 use super::{WriteQueue, WriterState};
-use crate::ReplicaResourceShare;
+use crate::ResourceShare;
 use crate::log::ballast;
 use crate::log::draft::ZeroFillProgress;
 use crate::log::encoder::END_BYTES;
@@ -23,7 +23,7 @@ const ROUND_BYTES: u64 = 4096;
 
 /// Whether the file worker should create the next segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum SegmentPreallocationDecision {
+pub(super) enum Preallocation {
     /// A large enough spare segment already exists.
     IsThere,
     /// Another segment would exceed the log's size limit, so the log must be compacted first.
@@ -39,17 +39,17 @@ impl WriteQueue {
         self.bytes_max = bytes;
     }
 
-    pub(in crate::log) fn share(&self) -> ReplicaResourceShare {
+    pub(in crate::log) fn share(&self) -> ResourceShare {
         self.config.share
     }
 
-    pub(in crate::log) fn keep_to(&mut self, share: ReplicaResourceShare) {
+    pub(in crate::log) fn keep_to(&mut self, share: ResourceShare) {
         self.config.share = share;
     }
 
     pub(in crate::log) fn usual_bytes(&self) -> u64 {
         let share = self.config.share;
-        let of_many = if share == ReplicaResourceShare::WHOLE {
+        let of_many = if share == ResourceShare::WHOLE {
             u64::MAX
         } else {
             share.of_u64(self.config.segment_bytes)
@@ -66,13 +66,9 @@ impl WriteQueue {
 
     /// Decides whether to create the next segment, assuming that the segments in `removed` are
     /// gone.
-    pub(super) fn next_segment(
-        &self,
-        removed: &[u64],
-        groups: usize,
-    ) -> SegmentPreallocationDecision {
+    pub(super) fn next_segment(&self, removed: &[u64], groups: usize) -> Preallocation {
         if let Some(draft) = self.draft {
-            return SegmentPreallocationDecision::Continue(draft);
+            return Preallocation::Continue(draft);
         }
         let spare = self.spare.as_ref().map(|spare| spare.name);
         let needed = match self.wanted {
@@ -80,7 +76,7 @@ impl WriteQueue {
             wanted => overhead(groups) + wanted + self.config.reserve_bytes,
         };
         if spare.is_some_and(|spare| needed <= u64::from(spare.bytes)) {
-            return SegmentPreallocationDecision::IsThere;
+            return Preallocation::IsThere;
         }
         let size = needed.next_multiple_of(ROUND_BYTES).max(self.usual_bytes());
         let size = size.min(self.config.segment_bytes);
@@ -95,14 +91,13 @@ impl WriteQueue {
         // One segment besides the active one is always allowed. Without it the log could neither
         // grow nor remove the active segment after compaction.
         if count > 1 && bytes + size + unwritten > self.bytes_max {
-            return SegmentPreallocationDecision::IsTooMuch;
+            return Preallocation::IsTooMuch;
         }
-        u32::try_from(size)
-            .map_or(SegmentPreallocationDecision::IsTooMuch, SegmentPreallocationDecision::Make)
+        u32::try_from(size).map_or(Preallocation::IsTooMuch, Preallocation::Make)
     }
 
     pub(in crate::log) fn is_limited(&self, groups: usize) -> bool {
-        self.next_segment(&[], groups) == SegmentPreallocationDecision::IsTooMuch
+        self.next_segment(&[], groups) == Preallocation::IsTooMuch
     }
 
     pub(super) fn active_space(&self) -> u64 {

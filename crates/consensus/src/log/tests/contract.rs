@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::task::{Context, Poll, Wake, Waker};
 use std::time::Duration;
 
-use super::world::{GROUP, World, drain, entries, entry, hard, read, write};
+use super::world::{Fixture, GROUP, drain, entries, entry, hard, read, write};
 use crate::id::{GroupId, Index, NodeId, Term};
 use crate::log::{HardState, Log, LogBatch, LogConfig, LogError, LogWriteId, SubmitError};
 
@@ -19,7 +19,7 @@ impl Wake for WakeCounter {
 
 #[test]
 fn an_empty_log_starts_at_index_one() {
-    let (log, recovered) = World::new().open().unwrap();
+    let (log, recovered) = Fixture::new().open().unwrap();
     assert_eq!(recovered, crate::log::RecoveryReport::default());
     assert_eq!((log.first_index(GROUP), log.last_index(GROUP)), (Index(1), Index(0)));
     assert_eq!(log.term(GROUP, Index(0)), Some(Term(0)));
@@ -28,15 +28,15 @@ fn an_empty_log_starts_at_index_one() {
 
 #[test]
 fn what_was_written_is_there_after_a_restart() {
-    let world = World::new();
-    let (mut log, _) = world.open().unwrap();
+    let fixture = Fixture::new();
+    let (mut log, _) = fixture.open().unwrap();
     write(&mut log, entries(1, 8, 1));
     write(&mut log, hard(2, 3, 5));
     write(&mut log, entries(8, 10, 2));
     let before = read(&log, GROUP);
     drop(log);
     for _ in 0..3 {
-        let (log, recovered) = world.open().unwrap();
+        let (log, recovered) = fixture.open().unwrap();
         assert!(recovered.cuts.is_empty());
         let state = recovered.groups[&GROUP];
         let hard = HardState { term: Term(2), vote: NodeId(3), commit: Index(5) };
@@ -50,14 +50,14 @@ fn what_was_written_is_there_after_a_restart() {
 
 #[test]
 fn groups_do_not_see_each_other() {
-    let world = World::new();
-    let (mut log, _) = world.open().unwrap();
+    let fixture = Fixture::new();
+    let (mut log, _) = fixture.open().unwrap();
     for group in [7, 3, 9] {
         let batch = LogBatch { group: GroupId(group), ..entries(1, 2 + group, group) };
         write(&mut log, batch);
     }
     drop(log);
-    let (log, recovered) = world.open().unwrap();
+    let (log, recovered) = fixture.open().unwrap();
     assert_eq!(recovered.groups.len(), 3);
     for group in [7, 3, 9] {
         let last = Index(1 + group);
@@ -68,19 +68,19 @@ fn groups_do_not_see_each_other() {
 
 #[test]
 fn batches_that_wait_become_one_write_and_one_fsync() {
-    let world = World::new();
-    let (mut log, _) = world.open().unwrap();
+    let fixture = Fixture::new();
+    let (mut log, _) = fixture.open().unwrap();
     // Polling the log lets the file worker create the spare segment.
     assert!(drain(&mut log).is_empty());
-    world.hold_jobs();
+    fixture.hold_jobs();
     for index in 1..=20 {
         log.submit(entries(index, index + 1, 1)).unwrap();
     }
     assert_eq!(log.in_flight(), 20);
     assert!(drain(&mut log).is_empty());
-    assert!(world.run_job());
+    assert!(fixture.run_job());
     assert_eq!(drain(&mut log).len(), 1, "the first was written alone");
-    assert!(world.run_job());
+    assert!(fixture.run_job());
     let done: Vec<_> = drain(&mut log).into_iter().map(|done| done.ticket).collect();
     assert_eq!(done, (2..=20).map(LogWriteId).collect::<Vec<_>>());
     assert_eq!((log.stats().fsyncs, log.in_flight()), (2, 0));
@@ -88,8 +88,8 @@ fn batches_that_wait_become_one_write_and_one_fsync() {
 
 #[test]
 fn a_batch_that_nobody_waits_for_is_written_with_the_next_one() {
-    let world = World::new();
-    let (mut log, _) = world.open().unwrap();
+    let fixture = Fixture::new();
+    let (mut log, _) = fixture.open().unwrap();
     write(&mut log, entries(1, 3, 1));
     let commit = log.submit(LogBatch { sync: false, ..hard(1, 0, 2) }).unwrap();
     assert!(drain(&mut log).is_empty());
@@ -104,30 +104,30 @@ fn a_batch_that_nobody_waits_for_is_written_with_the_next_one() {
 
 #[test]
 fn a_completion_wakes_the_caller_once() {
-    let world = World::new();
-    let (mut log, _) = world.open().unwrap();
+    let fixture = Fixture::new();
+    let (mut log, _) = fixture.open().unwrap();
     // Polling the log lets the file worker create the spare segment.
     assert!(drain(&mut log).is_empty());
-    world.hold_jobs();
+    fixture.hold_jobs();
     let count = Arc::new(WakeCounter(AtomicUsize::new(0)));
     let waker = Waker::from(Arc::clone(&count));
     let mut cx = Context::from_waker(&waker);
     assert!(log.poll_done(&mut cx).is_pending());
     log.submit(entries(1, 2, 1)).unwrap();
     log.submit(entries(2, 3, 1)).unwrap();
-    world.run_job();
+    fixture.run_job();
     assert_eq!(count.0.load(Ordering::Relaxed), 1, "woken though nobody polled after the submit");
     assert!(matches!(log.poll_done(&mut cx), Poll::Ready(done) if done.ticket == LogWriteId(1)));
     assert!(log.poll_done(&mut cx).is_pending());
-    world.run_job();
+    fixture.run_job();
     assert_eq!(count.0.load(Ordering::Relaxed), 2);
 }
 
 /// Opens a log whose first write is in progress, and returns a waker that the log has registered.
-fn writing(world: &World) -> (Log, Arc<WakeCounter>, Waker) {
-    let (mut log, _) = world.open().unwrap();
+fn writing(fixture: &Fixture) -> (Log, Arc<WakeCounter>, Waker) {
+    let (mut log, _) = fixture.open().unwrap();
     assert!(drain(&mut log).is_empty());
-    world.hold_jobs();
+    fixture.hold_jobs();
     let count = Arc::new(WakeCounter(AtomicUsize::new(0)));
     let waker = Waker::from(Arc::clone(&count));
     log.submit(entries(1, 2, 1)).unwrap();
@@ -137,12 +137,12 @@ fn writing(world: &World) -> (Log, Arc<WakeCounter>, Waker) {
 
 #[test]
 fn a_suppressed_wake_up_loses_no_completion_and_does_not_count_as_disk_latency() {
-    let world = World::new();
-    let (mut log, count, _) = writing(&world);
+    let fixture = Fixture::new();
+    let (mut log, count, _) = writing(&fixture);
     log.suppress_wake_up();
-    world.pass(Duration::from_millis(1));
-    world.run_job();
-    world.pass(Duration::from_millis(5));
+    fixture.pass(Duration::from_millis(1));
+    fixture.run_job();
+    fixture.pass(Duration::from_millis(5));
     assert_eq!(count.0.load(Ordering::Relaxed), 0);
     assert_eq!(drain(&mut log).len(), 1);
     assert_eq!(log.last_write().1, Duration::from_millis(1));
@@ -151,8 +151,8 @@ fn a_suppressed_wake_up_loses_no_completion_and_does_not_count_as_disk_latency()
 #[test]
 fn a_poll_or_a_waiting_batch_restores_a_suppressed_wake_up() {
     for submits in [false, true] {
-        let world = World::new();
-        let (mut log, count, waker) = writing(&world);
+        let fixture = Fixture::new();
+        let (mut log, count, waker) = writing(&fixture);
         log.suppress_wake_up();
         if submits {
             log.submit(entries(2, 3, 1)).unwrap();
@@ -160,15 +160,15 @@ fn a_poll_or_a_waiting_batch_restores_a_suppressed_wake_up() {
         } else {
             assert!(log.poll_done(&mut Context::from_waker(&waker)).is_pending());
         }
-        world.run_job();
+        fixture.run_job();
         assert_eq!(count.0.load(Ordering::Relaxed), 1, "submits: {submits}");
     }
 }
 
 #[test]
 fn an_append_at_or_below_the_last_index_replaces_the_rest() {
-    let world = World::new();
-    let (mut log, _) = world.open().unwrap();
+    let fixture = Fixture::new();
+    let (mut log, _) = fixture.open().unwrap();
     write(&mut log, entries(1, 10, 1));
     write(&mut log, entries(4, 6, 2));
     let expected = |log: &Log| {
@@ -178,12 +178,12 @@ fn an_append_at_or_below_the_last_index_replaces_the_rest() {
     };
     expected(&log);
     drop(log);
-    expected(&world.open().unwrap().0);
+    expected(&fixture.open().unwrap().0);
 }
 
 #[test]
 fn a_gap_is_refused_and_changes_nothing() {
-    let (mut log, _) = World::new().open().unwrap();
+    let (mut log, _) = Fixture::new().open().unwrap();
     write(&mut log, entries(1, 4, 1));
     let refused = log.submit(entries(5, 6, 1)).unwrap_err();
     assert_eq!(refused, SubmitError::Order { group: GROUP, index: Index(5) });
@@ -198,7 +198,7 @@ fn a_gap_is_refused_and_changes_nothing() {
 
 #[test]
 fn a_batch_larger_than_a_segment_is_refused() {
-    let (mut log, _) = World::new().open().unwrap();
+    let (mut log, _) = Fixture::new().open().unwrap();
     let mut batch = entries(1, 1, 1);
     batch.entries.push(entry(1, 1, 4096));
     let max = log.batch_bytes_max();
@@ -210,8 +210,8 @@ fn a_batch_larger_than_a_segment_is_refused() {
 
 #[test]
 fn a_purge_removes_whole_segments_but_no_state() {
-    let world = World::new();
-    let (mut log, _) = world.open().unwrap();
+    let fixture = Fixture::new();
+    let (mut log, _) = fixture.open().unwrap();
     write(&mut log, hard(7, 2, 0));
     for index in 1..200 {
         write(&mut log, entries(index, index + 1, 7));
@@ -221,12 +221,12 @@ fn a_purge_removes_whole_segments_but_no_state() {
     let point = Some((Index(190), Term(7)));
     write(&mut log, LogBatch { group: GROUP, purge: point, sync: true, ..LogBatch::default() });
     assert!(log.stats().segments <= 3);
-    assert_eq!(world.segments().len() as u64, log.stats().segments);
+    assert_eq!(fixture.segments().len() as u64, log.stats().segments);
     assert!(matches!(log.entries(GROUP, Index(190), Index(191), 99), Err(LogError::Purged { .. })));
     assert_eq!(log.term(GROUP, Index(190)), Some(Term(7)));
     let rest = read(&log, GROUP);
     drop(log);
-    let (log, recovered) = world.open().unwrap();
+    let (log, recovered) = fixture.open().unwrap();
     let state = recovered.groups[&GROUP];
     assert_eq!(state.hard_state, HardState { term: Term(7), vote: NodeId(2), commit: Index(190) });
     assert_eq!((state.purged, state.first), ((Index(190), Term(7)), Index(191)));
@@ -235,8 +235,8 @@ fn a_purge_removes_whole_segments_but_no_state() {
 
 #[test]
 fn a_segment_stays_as_long_as_any_group_needs_it() {
-    let world = World::new();
-    let (mut log, _) = world.open().unwrap();
+    let fixture = Fixture::new();
+    let (mut log, _) = fixture.open().unwrap();
     let slow = LogBatch { group: GroupId(2), ..entries(1, 2, 1) };
     write(&mut log, slow);
     for index in 1..100 {
@@ -258,8 +258,8 @@ fn a_segment_stays_as_long_as_any_group_needs_it() {
 
 #[test]
 fn a_reset_empties_the_log_behind_the_snapshot() {
-    let world = World::new();
-    let (mut log, _) = world.open().unwrap();
+    let fixture = Fixture::new();
+    let (mut log, _) = fixture.open().unwrap();
     write(&mut log, entries(1, 30, 1));
     let reset = LogBatch {
         group: GROUP,
@@ -270,7 +270,7 @@ fn a_reset_empties_the_log_behind_the_snapshot() {
     };
     write(&mut log, reset);
     drop(log);
-    let (log, recovered) = world.open().unwrap();
+    let (log, recovered) = fixture.open().unwrap();
     let state = recovered.groups[&GROUP];
     assert_eq!((state.first, state.last), (Index(101), Index(101)));
     assert_eq!((state.purged, state.hard_state.commit), ((Index(100), Term(3)), Index(100)));
@@ -279,7 +279,7 @@ fn a_reset_empties_the_log_behind_the_snapshot() {
 
 #[test]
 fn reads_stop_at_the_byte_limit_but_return_at_least_one() {
-    let (mut log, _) = World::new().open().unwrap();
+    let (mut log, _) = Fixture::new().open().unwrap();
     write(&mut log, entries(1, 30, 1));
     let read = |bytes| log.entries(GROUP, Index(3), Index(30), bytes).unwrap().len();
     assert_eq!((read(0), read(80), read(119), read(u64::MAX)), (1, 2, 2, 27));
@@ -288,10 +288,10 @@ fn reads_stop_at_the_byte_limit_but_return_at_least_one() {
 
 #[test]
 fn an_entry_that_is_not_durable_is_not_read() {
-    let world = World::new();
-    let (mut log, _) = world.open().unwrap();
+    let fixture = Fixture::new();
+    let (mut log, _) = fixture.open().unwrap();
     write(&mut log, entries(1, 3, 1));
-    world.hold_jobs();
+    fixture.hold_jobs();
     log.submit(entries(3, 5, 1)).unwrap();
     assert_eq!(log.last_index(GROUP), Index(4));
     let found = log.entries(GROUP, Index(1), Index(5), u64::MAX).unwrap();
@@ -302,7 +302,7 @@ fn an_entry_that_is_not_durable_is_not_read() {
 
 #[test]
 fn a_reader_may_outlive_the_segments_it_reads() {
-    let (mut log, _) = World::new().open().unwrap();
+    let (mut log, _) = Fixture::new().open().unwrap();
     for index in 1..100 {
         write(&mut log, entries(index, index + 1, 1));
     }
@@ -314,7 +314,7 @@ fn a_reader_may_outlive_the_segments_it_reads() {
 
 #[test]
 fn bytes_since_counts_headers_and_data_behind_an_index() {
-    let (mut log, _) = World::new().open().unwrap();
+    let (mut log, _) = Fixture::new().open().unwrap();
     write(&mut log, entries(1, 11, 1));
     assert_eq!(log.bytes_since(GROUP, Index(0)), 10 * 104);
     assert_eq!(log.bytes_since(GROUP, Index(4)), 6 * 104);
@@ -326,18 +326,18 @@ fn bytes_since_counts_headers_and_data_behind_an_index() {
 
 #[test]
 fn two_processes_do_not_share_a_log() {
-    let world = World::new();
-    let held = world.open().unwrap();
-    assert!(matches!(world.open(), Err(LogError::Locked { .. })));
+    let fixture = Fixture::new();
+    let held = fixture.open().unwrap();
+    assert!(matches!(fixture.open(), Err(LogError::Locked { .. })));
     drop(held);
-    world.open().unwrap();
+    fixture.open().unwrap();
 }
 
 #[test]
 fn restarts_do_not_pile_up_segments() {
-    let world = World::new();
+    let fixture = Fixture::new();
     for index in 1..30 {
-        let (mut log, _) = world.open().unwrap();
+        let (mut log, _) = fixture.open().unwrap();
         if index < 5 {
             write(&mut log, entries(index, index + 1, 1));
         }
@@ -347,10 +347,10 @@ fn restarts_do_not_pile_up_segments() {
 
 #[test]
 fn settings_that_contradict_each_other_are_refused() {
-    let mut world = World::new();
-    world.config = LogConfig { segment_bytes: 100, ..world.config };
-    assert!(matches!(world.open(), Err(LogError::Config(_))));
-    world.config = LogConfig { segment_bytes: 8192, reserve_bytes: 4096, ..world.config };
-    assert!(matches!(world.open(), Err(LogError::Config(_))));
+    let mut fixture = Fixture::new();
+    fixture.config = LogConfig { segment_bytes: 100, ..fixture.config };
+    assert!(matches!(fixture.open(), Err(LogError::Config(_))));
+    fixture.config = LogConfig { segment_bytes: 8192, reserve_bytes: 4096, ..fixture.config };
+    assert!(matches!(fixture.open(), Err(LogError::Config(_))));
     assert!(LogConfig::default().checked().is_ok());
 }

@@ -3,7 +3,7 @@
 
 use super::disk::{Crash, FaultyDisk, Random};
 use super::model::{Oracle, open, random_batch, submit, take};
-use super::world::{GROUP, World, entries, write};
+use super::world::{Fixture, GROUP, entries, write};
 use crate::id::Index;
 use crate::log::{LogError, TruncationReason};
 
@@ -20,8 +20,8 @@ const CRASHES: [Crash; 9] = [
 ];
 
 /// Submits random batches from `seed` until the power fails or all are done.
-fn run(world: &World, seed: u64, batches: usize, oracle: &mut Oracle) {
-    let Ok((mut log, found, _)) = open(world) else { return };
+fn run(fixture: &Fixture, seed: u64, batches: usize, oracle: &mut Oracle) {
+    let Ok((mut log, found, _)) = open(fixture) else { return };
     oracle.check(&found);
     let mut random = Random(seed);
     for _ in 0..batches {
@@ -35,18 +35,19 @@ fn run(world: &World, seed: u64, batches: usize, oracle: &mut Oracle) {
 }
 
 /// Recovers from `crash` on a copy of `disk`, and checks the result; returns the copy.
-fn recover(disk: &FaultyDisk, crash: Crash, oracle: &mut Oracle) -> World {
+fn recover(disk: &FaultyDisk, crash: Crash, oracle: &mut Oracle) -> Fixture {
     recover_again(disk, crash, crash, oracle)
 }
 
 /// As `recover`, but for a disk that has already been through the crash `first`.
-fn recover_again(disk: &FaultyDisk, first: Crash, crash: Crash, oracle: &mut Oracle) -> World {
-    let world = World::on(disk.image());
-    world.disk.crash(crash);
+fn recover_again(disk: &FaultyDisk, first: Crash, crash: Crash, oracle: &mut Oracle) -> Fixture {
+    let fixture = Fixture::on(disk.image());
+    fixture.disk.crash(crash);
     if disk.is_limited() {
-        world.disk.set_capacity(world.disk.used());
+        fixture.disk.set_capacity(fixture.disk.used());
     }
-    let (log, found, recovered) = open(&world).unwrap_or_else(|error| panic!("{crash:?}: {error}"));
+    let (log, found, recovered) =
+        open(&fixture).unwrap_or_else(|error| panic!("{crash:?}: {error}"));
     // Either this recovery or the previous one may have truncated acknowledged entries.
     let cut = recovered.cuts.iter().any(|cut| cut.reason == TruncationReason::InDoubt);
     match cut || recovered.groups.values().any(|group| group.doubt.is_some()) {
@@ -58,14 +59,14 @@ fn recover_again(disk: &FaultyDisk, first: Crash, crash: Crash, oracle: &mut Ora
         assert!(cut.reason == TruncationReason::Torn || blocks, "{crash:?}: {cut:?}");
     }
     drop(log);
-    world
+    fixture
 }
 
 /// Checks that a restart without writes recovers the same content, because the node may already
 /// have acted on the first recovery's result.
-fn stays(world: &World, oracle: &mut Oracle) {
-    world.disk.crash(Crash::Power);
-    let (_, found, recovered) = open(world).unwrap();
+fn stays(fixture: &Fixture, oracle: &mut Oracle) {
+    fixture.disk.crash(Crash::Power);
+    let (_, found, recovered) = open(fixture).unwrap();
     assert_eq!(found, oracle.now());
     assert!(recovered.cuts.is_empty());
     oracle.check(&found);
@@ -74,19 +75,19 @@ fn stays(world: &World, oracle: &mut Oracle) {
 #[test]
 fn power_lost_at_any_operation_loses_nothing_acknowledged() {
     for seed in 1..=3 {
-        let world = World::new();
-        run(&world, seed, 40, &mut Oracle::default());
-        let operations = world.disk.operations();
+        let fixture = Fixture::new();
+        run(&fixture, seed, 40, &mut Oracle::default());
+        let operations = fixture.disk.operations();
         assert!(operations > 100, "{operations}");
         for operation in 1..=operations {
-            let world = World::new();
-            world.disk.cut_power_at(operation);
+            let fixture = Fixture::new();
+            fixture.disk.cut_power_at(operation);
             let mut oracle = Oracle::default();
-            run(&world, seed, 40, &mut oracle);
+            run(&fixture, seed, 40, &mut oracle);
             for crash in CRASHES {
                 let mut oracle = oracle.clone();
-                let world = recover(&world.disk, crash, &mut oracle);
-                stays(&world, &mut oracle);
+                let fixture = recover(&fixture.disk, crash, &mut oracle);
+                stays(&fixture, &mut oracle);
             }
         }
     }
@@ -95,21 +96,21 @@ fn power_lost_at_any_operation_loses_nothing_acknowledged() {
 #[test]
 fn power_lost_during_recovery_loses_nothing_acknowledged() {
     for seed in 1..=12 {
-        let world = World::new();
-        world.disk.cut_power_at(60 + 7 * seed);
+        let fixture = Fixture::new();
+        fixture.disk.cut_power_at(60 + 7 * seed);
         let mut oracle = Oracle::default();
-        run(&world, seed, 60, &mut oracle);
+        run(&fixture, seed, 60, &mut oracle);
         for first in CRASHES {
-            let broken = world.disk.image();
+            let broken = fixture.disk.image();
             broken.crash(first);
             for operation in 1.. {
-                let world = World::on(broken.image());
-                world.disk.cut_power_at(operation);
-                let finished = world.open().is_ok() && world.disk.operations() < operation;
+                let fixture = Fixture::on(broken.image());
+                fixture.disk.cut_power_at(operation);
+                let finished = fixture.open().is_ok() && fixture.disk.operations() < operation;
                 for second in
                     [Crash::Kill, Crash::Power, Crash::Torn(500), Crash::Blocks(operation)]
                 {
-                    recover_again(&world.disk, first, second, &mut oracle.clone());
+                    recover_again(&fixture.disk, first, second, &mut oracle.clone());
                 }
                 if finished {
                     break;
@@ -123,19 +124,19 @@ fn power_lost_during_recovery_loses_nothing_acknowledged() {
 /// must not go to the only intact slot.
 #[test]
 fn two_crashes_in_a_row_never_damage_the_manifest() {
-    let ended = World::new();
+    let ended = Fixture::new();
     run(&ended, 1, 8, &mut Oracle::default());
     for first in 1..=ended.disk.operations() {
-        let broken = World::new();
+        let broken = Fixture::new();
         broken.disk.cut_power_at(first);
         let mut oracle = Oracle::default();
         run(&broken, 1, 8, &mut oracle);
         broken.disk.crash(Crash::Torn(500));
         for operation in 1.. {
-            let world = World::on(broken.disk.image());
-            world.disk.cut_power_at(operation);
-            let finished = world.open().is_ok() && world.disk.operations() < operation;
-            recover(&world.disk, Crash::Torn(500), &mut oracle.clone());
+            let fixture = Fixture::on(broken.disk.image());
+            fixture.disk.cut_power_at(operation);
+            let finished = fixture.open().is_ok() && fixture.disk.operations() < operation;
+            recover(&fixture.disk, Crash::Torn(500), &mut oracle.clone());
             if finished {
                 break;
             }
@@ -146,7 +147,7 @@ fn two_crashes_in_a_row_never_damage_the_manifest() {
 #[test]
 fn power_lost_on_a_full_disk_loses_nothing_acknowledged() {
     for seed in 1..=6 {
-        let filled = World::new();
+        let filled = Fixture::new();
         let mut oracle = Oracle::default();
         run(&filled, seed, 20, &mut oracle);
         filled.disk.set_capacity(filled.disk.used());
@@ -159,14 +160,14 @@ fn power_lost_on_a_full_disk_loses_nothing_acknowledged() {
             let broken = filled.disk.image();
             broken.crash(first);
             for operation in 1.. {
-                let world = World::on(broken.image());
-                world.disk.set_capacity(world.disk.used());
-                world.disk.cut_power_at(operation);
-                let finished = world.open().is_ok() && world.disk.operations() < operation;
+                let fixture = Fixture::on(broken.image());
+                fixture.disk.set_capacity(fixture.disk.used());
+                fixture.disk.cut_power_at(operation);
+                let finished = fixture.open().is_ok() && fixture.disk.operations() < operation;
                 for second in [Crash::Kill, Crash::Power, Crash::Torn(500)] {
                     let mut oracle = oracle.clone();
-                    let world = recover_again(&world.disk, first, second, &mut oracle);
-                    stays(&world, &mut oracle);
+                    let fixture = recover_again(&fixture.disk, first, second, &mut oracle);
+                    stays(&fixture, &mut oracle);
                 }
                 if finished {
                     break;
@@ -181,32 +182,32 @@ fn many_crashes_in_a_row_lose_nothing_acknowledged() {
     for seed in 0..60 {
         let mut random = Random(seed);
         let mut oracle = Oracle::default();
-        let mut world = World::new();
+        let mut fixture = Fixture::new();
         for _ in 0..8 {
-            world.disk.cut_power_at(world.disk.operations() + 20 + random.below(150));
-            run(&world, random.next(), 30, &mut oracle);
+            fixture.disk.cut_power_at(fixture.disk.operations() + 20 + random.below(150));
+            run(&fixture, random.next(), 30, &mut oracle);
             let crash = match random.below(4) {
                 0 => Crash::Kill,
                 1 => Crash::Power,
                 2 => Crash::Torn(usize::try_from(random.below(1001)).unwrap()),
                 _ => Crash::Blocks(random.next()),
             };
-            world = recover(&world.disk, crash, &mut oracle);
+            fixture = recover(&fixture.disk, crash, &mut oracle);
         }
     }
 }
 
 #[test]
 fn a_failed_fsync_closes_the_log_until_a_restart() {
-    let world = World::new();
-    let (mut log, _) = world.open().unwrap();
+    let fixture = Fixture::new();
+    let (mut log, _) = fixture.open().unwrap();
     write(&mut log, entries(1, 3, 1));
-    world.disk.fail_syncs(true);
+    fixture.disk.fail_syncs(true);
     let ticket = log.submit(entries(3, 5, 1)).unwrap();
     let done = super::world::drain(&mut log);
     assert_eq!(done.len(), 1);
     assert!(done[0].ticket == ticket && done[0].result.is_err());
-    world.disk.fail_syncs(false);
+    fixture.disk.fail_syncs(false);
     assert!(log.submit(entries(5, 6, 1)).is_err());
     assert!(log.failure().is_some() && !log.has_space(1));
     assert_eq!(log.entries(GROUP, Index(1), Index(9), 999).unwrap().len(), 2, "reads go on");
@@ -214,25 +215,25 @@ fn a_failed_fsync_closes_the_log_until_a_restart() {
 
 #[test]
 fn pages_that_a_failed_fsync_left_in_the_cache_are_written_again_before_they_count() {
-    let world = World::new();
+    let fixture = Fixture::new();
     let mut oracle = Oracle::default();
-    let (mut log, ..) = open(&world).unwrap();
+    let (mut log, ..) = open(&fixture).unwrap();
     assert!(submit(&mut log, &mut oracle, entries(1, 3, 1)));
-    world.disk.fail_syncs(true);
+    fixture.disk.fail_syncs(true);
     assert!(!submit(&mut log, &mut oracle, entries(3, 5, 1)));
     drop(log);
     // The kernel has dropped the dirty pages, still shows their content, and reports success for
     // the next fsync.
-    let world = recover(&world.disk, Crash::Kill, &mut oracle);
+    let fixture = recover(&fixture.disk, Crash::Kill, &mut oracle);
     assert_eq!(oracle.now()[&GROUP].entries.len(), 4, "they were in the page cache");
-    stays(&world, &mut oracle);
+    stays(&fixture, &mut oracle);
 }
 
 #[test]
 fn a_failed_write_closes_the_log() {
-    let world = World::new();
-    let (mut log, _) = world.open().unwrap();
-    world.disk.fail_writes(Some(std::io::ErrorKind::Other));
+    let fixture = Fixture::new();
+    let (mut log, _) = fixture.open().unwrap();
+    fixture.disk.fail_writes(Some(std::io::ErrorKind::Other));
     log.submit(entries(1, 2, 1)).unwrap();
     log.submit(entries(2, 3, 1)).unwrap_err();
     assert_eq!(super::world::drain(&mut log).len(), 1);
@@ -240,8 +241,8 @@ fn a_failed_write_closes_the_log() {
 
 #[test]
 fn a_failed_fsync_at_start_is_an_error_and_not_a_log() {
-    let world = World::new();
-    drop(world.open().unwrap());
-    world.disk.fail_syncs(true);
-    assert!(matches!(world.open(), Err(LogError::Io { .. })));
+    let fixture = Fixture::new();
+    drop(fixture.open().unwrap());
+    fixture.disk.fail_syncs(true);
+    assert!(matches!(fixture.open(), Err(LogError::Io { .. })));
 }

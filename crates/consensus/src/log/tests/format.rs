@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use super::disk::FaultyDisk;
 use super::model::{LogModel, Oracle, open};
-use super::world::{DIR, GROUP, World, drain, entry};
+use super::world::{DIR, Fixture, GROUP, drain, entry};
 use crate::id::{GroupId, Index, NodeId, Term};
 use crate::log::encoder::Encoder;
 use crate::log::manifest::{MANIFEST, Manifest};
@@ -167,7 +167,7 @@ fn a_log_of_format_1_opens() {
         bytes.resize(size, 0);
         disk.put(&Path::new(DIR).join(name), bytes);
     }
-    let (_, found, recovered) = open(&World::on(disk)).unwrap();
+    let (_, found, recovered) = open(&Fixture::on(disk)).unwrap();
     assert!(recovered.cuts.is_empty());
     assert_eq!(found, fixture_model());
 }
@@ -181,16 +181,16 @@ fn format_1_is_still_what_we_write() {
 }
 
 fn write_fixture() -> Vec<(PathBuf, Vec<u8>)> {
-    let world = World::new();
-    let (mut log, _) = world.open().unwrap();
+    let fixture = Fixture::new();
+    let (mut log, _) = fixture.open().unwrap();
     for batch in fixture_batches() {
         log.submit(batch).unwrap();
         drain(&mut log);
     }
     let mut paths = vec![Path::new(DIR).join(MANIFEST)];
-    paths.extend(world.segments());
+    paths.extend(fixture.segments());
     let trimmed = paths.into_iter().map(|path| {
-        let mut bytes = world.disk.content(&path);
+        let mut bytes = fixture.disk.content(&path);
         if path.ends_with(MANIFEST) {
             bytes.truncate(bytes.len() / 2);
         }

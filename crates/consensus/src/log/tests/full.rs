@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use super::disk::Crash;
 use super::model::{Oracle, open, submit, take};
-use super::world::{GROUP, World, drain, entries, hard, write};
+use super::world::{Fixture, GROUP, drain, entries, hard, write};
 use crate::id::{Index, Term};
 use crate::log::{Log, LogBatch, LogEntry};
 
@@ -21,45 +21,45 @@ fn fill(log: &mut Log) -> u64 {
     next - 1
 }
 
-fn full_world() -> (World, Log, u64) {
-    let world = World::new();
-    let (mut log, _) = world.open().unwrap();
+fn full_world() -> (Fixture, Log, u64) {
+    let fixture = Fixture::new();
+    let (mut log, _) = fixture.open().unwrap();
     write(&mut log, entries(1, 2, 1));
-    world.disk.set_capacity(world.disk.used() + 100);
+    fixture.disk.set_capacity(fixture.disk.used() + 100);
     let last = fill(&mut log);
-    (world, log, last)
+    (fixture, log, last)
 }
 
 #[test]
 fn a_full_disk_is_told_before_anything_is_proposed() {
-    let (world, mut log, last) = full_world();
+    let (fixture, mut log, last) = full_world();
     assert!(log.stats().disk_full);
     assert!(!log.has_space(0), "no smaller entry either");
     assert_eq!(log.entries(GROUP, Index(last), Index(last + 1), 99).unwrap().len(), 1);
     drop(log);
-    let (mut log, recovered) = world.open().unwrap();
+    let (mut log, recovered) = fixture.open().unwrap();
     assert_eq!(recovered.groups[&GROUP].last, Index(last));
     write(&mut log, hard(2, 1, last));
 }
 
 #[test]
 fn votes_have_space_on_a_full_disk() {
-    let (world, mut log, last) = full_world();
+    let (fixture, mut log, last) = full_world();
     for term in 2..5 {
         write(&mut log, hard(term, 3, last));
     }
     drop(log);
-    world.disk.crash(Crash::Power);
-    let (_, recovered) = world.open().unwrap();
+    fixture.disk.crash(Crash::Power);
+    let (_, recovered) = fixture.open().unwrap();
     assert_eq!(recovered.groups[&GROUP].hard_state.term, Term(4));
 }
 
 #[test]
 fn service_resumes_when_there_is_space_again() {
-    let (world, mut log, _) = full_world();
-    world.disk.set_capacity(u64::MAX);
+    let (fixture, mut log, _) = full_world();
+    fixture.disk.set_capacity(u64::MAX);
     assert!(!log.has_space(40), "not asked again at every call");
-    world.pass(Duration::from_secs(2));
+    fixture.pass(Duration::from_secs(2));
     assert!(log.has_space(40));
     assert!(!log.stats().disk_full);
     let next = log.last_index(GROUP).0 + 1;
@@ -80,11 +80,11 @@ fn a_purge_makes_space_on_a_full_disk() {
 
 #[test]
 fn what_was_granted_together_fits_together() {
-    let world = World::new();
-    let (mut log, _) = world.open().unwrap();
+    let fixture = Fixture::new();
+    let (mut log, _) = fixture.open().unwrap();
     // Polling the log lets the file worker create the spare segment.
     assert!(drain(&mut log).is_empty());
-    world.disk.set_capacity(world.disk.used());
+    fixture.disk.set_capacity(fixture.disk.used());
     let mut granted = 0;
     while log.has_space(40) {
         granted += 1;
@@ -97,54 +97,54 @@ fn what_was_granted_together_fits_together() {
 
 #[test]
 fn a_batch_without_space_waits_and_is_not_lost() {
-    let (world, mut log, last) = full_world();
+    let (fixture, mut log, last) = full_world();
     let mut tickets = Vec::new();
     for index in last + 1..last + 30 {
         tickets.push(log.submit(entries(index, index + 1, 1)).unwrap());
     }
     let done = drain(&mut log).len();
     assert!(done < tickets.len());
-    world.disk.set_capacity(u64::MAX);
-    world.pass(Duration::from_secs(2));
+    fixture.disk.set_capacity(u64::MAX);
+    fixture.pass(Duration::from_secs(2));
     assert_eq!(drain(&mut log).len(), tickets.len() - done);
     assert_eq!(log.in_flight(), 0);
     drop(log);
-    assert_eq!(world.open().unwrap().1.groups[&GROUP].last, Index(last + 29));
+    assert_eq!(fixture.open().unwrap().1.groups[&GROUP].last, Index(last + 29));
 }
 
 #[test]
 fn a_write_refused_in_allocated_space_is_tried_again() {
-    let world = World::new();
+    let fixture = Fixture::new();
     let mut oracle = Oracle::default();
-    let (mut log, ..) = open(&world).unwrap();
+    let (mut log, ..) = open(&fixture).unwrap();
     assert!(submit(&mut log, &mut oracle, entries(1, 3, 1)));
-    world.disk.fail_writes(Some(ErrorKind::StorageFull));
+    fixture.disk.fail_writes(Some(ErrorKind::StorageFull));
     assert!(submit(&mut log, &mut oracle, entries(3, 4, 1)));
     assert_eq!(log.in_flight(), 1);
     assert!(!log.has_space(1) && log.stats().disk_full);
     assert!(submit(&mut log, &mut oracle, entries(4, 6, 1)));
-    world.disk.fail_writes(None);
-    world.pass(Duration::from_secs(2));
+    fixture.disk.fail_writes(None);
+    fixture.pass(Duration::from_secs(2));
     assert!(take(&mut log, &mut oracle));
     assert_eq!(log.in_flight(), 0);
     drop(log);
-    world.disk.crash(Crash::Power);
-    let (_, found, _) = open(&world).unwrap();
+    fixture.disk.crash(Crash::Power);
+    let (_, found, _) = open(&fixture).unwrap();
     oracle.check(&found);
 }
 
 #[test]
 fn a_log_opens_on_a_full_disk() {
-    let (world, log, last) = full_world();
+    let (fixture, log, last) = full_world();
     drop(log);
-    world.disk.set_capacity(world.disk.used());
+    fixture.disk.set_capacity(fixture.disk.used());
     for term in 2..5 {
-        let (mut log, recovered) = world.open().unwrap();
+        let (mut log, recovered) = fixture.open().unwrap();
         assert_eq!(recovered.groups[&GROUP].last, Index(last));
         assert!(!log.has_space(40));
         write(&mut log, hard(term, 1, last));
         drop(log);
-        world.disk.crash(Crash::Power);
+        fixture.disk.crash(Crash::Power);
     }
 }
 
@@ -152,26 +152,26 @@ fn a_log_opens_on_a_full_disk() {
 /// was not asked for a new segment, but its empty result was mistaken for a full disk.
 #[test]
 fn a_spare_that_is_used_while_segments_are_removed_is_no_full_disk() {
-    let world = World::new();
-    let (mut log, _) = world.open().unwrap();
+    let fixture = Fixture::new();
+    let (mut log, _) = fixture.open().unwrap();
     let mut next = 1;
-    while world.segments().len() < 4 {
+    while fixture.segments().len() < 4 {
         write(&mut log, entries(next, next + 1, 1));
         next += 1;
     }
     // The segment in use has no space for the next entries.
     write(&mut log, entries(next, next + 15, 1));
     next += 15;
-    world.hold_jobs();
+    fixture.hold_jobs();
     let purge = Some((Index(next - 1), Term(1)));
     log.submit(LogBatch { group: GROUP, purge, sync: true, ..LogBatch::default() }).unwrap();
-    assert!(world.run_job(), "the purge is written");
+    assert!(fixture.run_job(), "the purge is written");
     assert!(log.has_space(40), "what is dead is on its way out");
     let large =
         LogEntry { data: vec![7; 3000].into(), ..entries(next, next + 1, 1).entries[0].clone() };
     log.submit(LogBatch { group: GROUP, entries: vec![large], sync: true, ..LogBatch::default() })
         .unwrap();
-    while world.run_job() {
+    while fixture.run_job() {
         log.has_space(0);
         assert!(!log.stats().disk_full);
     }
@@ -181,30 +181,30 @@ fn a_spare_that_is_used_while_segments_are_removed_is_no_full_disk() {
 
 #[test]
 fn votes_have_space_on_a_full_disk_where_allocated_space_is_not_there_for_writes() {
-    let mut world = World::new();
+    let mut fixture = Fixture::new();
     // These sizes make the log write whole blocks.
-    (world.config.segment_bytes, world.config.reserve_bytes) = (64 * 1024, 8 * 1024);
-    let (mut log, _) = world.open().unwrap();
+    (fixture.config.segment_bytes, fixture.config.reserve_bytes) = (64 * 1024, 8 * 1024);
+    let (mut log, _) = fixture.open().unwrap();
     write(&mut log, entries(1, 2, 1));
-    world.disk.copy_on_write();
-    world.disk.set_capacity(world.disk.used());
+    fixture.disk.copy_on_write();
+    fixture.disk.set_capacity(fixture.disk.used());
     assert!(log.has_space(40), "nobody can know yet");
     write(&mut log, entries(2, 3, 1));
     assert!(!log.has_space(0) && log.stats().disk_full, "the rest is for votes");
     // Some of the allocated space is shared, and there is no free space to write it again.
-    world.disk.set_capacity(world.disk.used() + 4096);
+    fixture.disk.set_capacity(fixture.disk.used() + 4096);
     for term in 2..5 {
         write(&mut log, hard(term, 3, 2));
     }
     drop(log);
-    world.disk.crash(Crash::Power);
+    fixture.disk.crash(Crash::Power);
 
-    let (mut log, recovered) = world.open().unwrap();
+    let (mut log, recovered) = fixture.open().unwrap();
     assert_eq!(recovered.groups[&GROUP].hard_state.term, Term(4));
     write(&mut log, hard(5, 3, 2));
-    world.disk.set_capacity(u64::MAX);
+    fixture.disk.set_capacity(u64::MAX);
     for _ in 0..2 {
-        world.pass(Duration::from_secs(2));
+        fixture.pass(Duration::from_secs(2));
         drain(&mut log);
     }
     assert!(log.has_space(40) && !log.stats().disk_full);
@@ -212,36 +212,36 @@ fn votes_have_space_on_a_full_disk_where_allocated_space_is_not_there_for_writes
 
 #[test]
 fn a_log_starts_on_a_full_disk_where_allocated_space_is_not_there_for_writes() {
-    let mut world = World::new();
-    (world.config.segment_bytes, world.config.reserve_bytes) = (512 * 1024, 128 * 1024);
-    let (mut log, _) = world.open().unwrap();
+    let mut fixture = Fixture::new();
+    (fixture.config.segment_bytes, fixture.config.reserve_bytes) = (512 * 1024, 128 * 1024);
+    let (mut log, _) = fixture.open().unwrap();
     write(&mut log, entries(1, 2, 1));
     drain(&mut log);
     drop(log);
-    world.disk.copy_on_write();
-    world.disk.set_capacity(world.disk.used());
+    fixture.disk.copy_on_write();
+    fixture.disk.set_capacity(fixture.disk.used());
 
-    let (mut log, recovered) = world.open().unwrap();
+    let (mut log, recovered) = fixture.open().unwrap();
     assert_eq!(recovered.groups[&GROUP].last, Index(1));
     write(&mut log, hard(2, 3, 1));
 }
 
 #[test]
 fn a_log_that_can_open_no_file_waits_for_one_and_loses_nothing() {
-    let world = World::new();
-    let (mut log, _) = world.open().unwrap();
+    let fixture = Fixture::new();
+    let (mut log, _) = fixture.open().unwrap();
     drain(&mut log);
-    world.disk.set_too_many_files(true);
+    fixture.disk.set_too_many_files(true);
     let last = fill(&mut log);
     assert!(log.is_short_of_files() && !log.stats().disk_full);
     let purge = Some((Index(last), Term(1)));
     write(&mut log, LogBatch { group: GROUP, purge, sync: true, ..LogBatch::default() });
     drain(&mut log);
     assert_eq!(log.failure(), None);
-    world.disk.set_too_many_files(false);
-    world.pass(Duration::from_secs(2));
+    fixture.disk.set_too_many_files(false);
+    fixture.pass(Duration::from_secs(2));
     assert!(log.has_space(40) && !log.is_short_of_files());
     write(&mut log, entries(last + 1, last + 2, 1));
     drop(log);
-    assert_eq!(world.open().unwrap().1.groups[&GROUP].last, Index(last + 1));
+    assert_eq!(fixture.open().unwrap().1.groups[&GROUP].last, Index(last + 1));
 }

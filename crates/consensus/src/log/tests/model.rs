@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::disk::Random;
-use super::world::{World, drain, read};
+use super::world::{Fixture, drain, read};
 use crate::id::{GroupId, Index, NodeId, Term};
 use crate::log::{HardState, Log, LogBatch, LogEntry, LogError, LogWriteId, RecoveryReport};
 
@@ -201,8 +201,8 @@ pub(super) fn content(log: &Log, recovered: &RecoveryReport) -> LogModel {
 }
 
 /// Opens the log and reads its whole content.
-pub(super) fn open(world: &World) -> Result<(Log, LogModel, RecoveryReport), LogError> {
-    let (log, recovered) = world.open()?;
+pub(super) fn open(fixture: &Fixture) -> Result<(Log, LogModel, RecoveryReport), LogError> {
+    let (log, recovered) = fixture.open()?;
     let found = content(&log, &recovered);
     Ok((log, found, recovered))
 }

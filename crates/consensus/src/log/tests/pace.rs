@@ -4,7 +4,7 @@ use std::io::ErrorKind;
 
 use super::disk::Crash;
 use super::model::{Oracle, open, submit};
-use super::world::{GROUP, World, drain, entries, entry, write};
+use super::world::{Fixture, GROUP, drain, entries, entry, write};
 use crate::id::Term;
 use crate::log::queue::pace::{REMOVED_BYTES_MAX, REST, STEP_BYTES};
 use crate::log::{Log, LogBatch};
@@ -12,10 +12,10 @@ use crate::log::{Log, LogBatch};
 const STEP: u64 = STEP_BYTES as u64;
 const SEGMENT_BYTES: u64 = 16 * STEP;
 
-fn world() -> World {
-    let mut world = World::new();
-    world.config.segment_bytes = SEGMENT_BYTES;
-    world
+fn fixture() -> Fixture {
+    let mut fixture = Fixture::new();
+    fixture.config.segment_bytes = SEGMENT_BYTES;
+    fixture
 }
 
 fn next(log: &Log, bytes: u64) -> LogBatch {
@@ -29,11 +29,11 @@ fn append(log: &mut Log, bytes: u64) {
 
 /// Returns a log that has just switched to a segment of the usual size, and the number of bytes
 /// that were zero-filled earlier.
-fn rotated(world: &World) -> (Log, u64) {
-    let (mut log, _) = world.open().unwrap();
+fn rotated(fixture: &Fixture) -> (Log, u64) {
+    let (mut log, _) = fixture.open().unwrap();
     drain(&mut log);
-    let before = world.disk.filled_bytes();
-    while world.segments().len() < 3 {
+    let before = fixture.disk.filled_bytes();
+    while fixture.segments().len() < 3 {
         append(&mut log, 1000);
     }
     assert_eq!(log.stats().segments, 2, "the third one is not complete");
@@ -42,46 +42,46 @@ fn rotated(world: &World) -> (Log, u64) {
 
 #[test]
 fn the_next_segment_is_filled_as_the_present_one_is_used_and_is_ready_long_before_its_end() {
-    let world = world();
-    let (mut log, before) = rotated(&world);
+    let fixture = fixture();
+    let (mut log, before) = rotated(&fixture);
     let mut used = 0;
     while log.stats().segments < 3 {
-        let filled = world.disk.filled_bytes() - before;
+        let filled = fixture.disk.filled_bytes() - before;
         assert!((3 * used..=4 * used + STEP).contains(&filled), "{filled} after {used}");
         assert!(log.fits(SEGMENT_BYTES / 2), "a large entry would wait");
         append(&mut log, 1000);
         used += 1000;
     }
     assert!(used > SEGMENT_BYTES / 4, "{used}");
-    assert_eq!(world.disk.filled_bytes() - before, SEGMENT_BYTES);
+    assert_eq!(fixture.disk.filled_bytes() - before, SEGMENT_BYTES);
 }
 
 #[test]
 fn beside_few_writes_there_is_one_step_for_each_rest() {
-    let world = world();
-    let (mut log, before) = rotated(&world);
+    let fixture = fixture();
+    let (mut log, before) = rotated(&fixture);
     for steps in 2..10 {
         for _ in 0..2 {
-            world.pass(REST / 2);
+            fixture.pass(REST / 2);
             append(&mut log, 10);
         }
-        assert_eq!(world.disk.filled_bytes() - before, steps * STEP);
+        assert_eq!(fixture.disk.filled_bytes() - before, steps * STEP);
     }
 }
 
 #[test]
 fn an_idle_log_completes_the_next_segment_without_a_rest() {
-    let world = world();
-    let (mut log, _) = rotated(&world);
-    world.pass(REST);
+    let fixture = fixture();
+    let (mut log, _) = rotated(&fixture);
+    fixture.pass(REST);
     drain(&mut log);
     assert_eq!(log.stats().segments, 3);
 }
 
 #[test]
 fn an_entry_that_needs_the_next_segment_has_it_completed_at_once() {
-    let world = world();
-    let (mut log, _) = rotated(&world);
+    let fixture = fixture();
+    let (mut log, _) = rotated(&fixture);
     let bytes = log.batch_bytes_max() - 100;
     assert!(!log.has_space(bytes));
     assert!(log.has_space(bytes));
@@ -90,32 +90,32 @@ fn an_entry_that_needs_the_next_segment_has_it_completed_at_once() {
 
 #[test]
 fn a_draft_that_is_too_small_for_an_entry_is_replaced() {
-    let world = world();
-    let (mut log, _) = world.open().unwrap();
+    let fixture = fixture();
+    let (mut log, _) = fixture.open().unwrap();
     // Each segment gets a sixteenth of this size limit.
     log.keep_within(16 * 4 * STEP);
     drain(&mut log);
-    while world.segments().len() < 3 {
+    while fixture.segments().len() < 3 {
         append(&mut log, 1000);
     }
     assert_eq!((log.stats().segments, log.usual_bytes()), (2, 4 * STEP));
     assert!(!log.has_space(8 * STEP));
     assert!(log.has_space(8 * STEP));
-    assert_eq!((log.stats().segments, world.segments().len()), (3, 3));
+    assert_eq!((log.stats().segments, fixture.segments().len()), (3, 3));
 }
 
 #[test]
 fn a_draft_without_space_for_its_zeros_is_removed_and_made_again_later() {
-    let world = world();
-    let (mut log, _) = rotated(&world);
-    world.disk.fail_writes(Some(ErrorKind::StorageFull));
-    world.pass(REST);
+    let fixture = fixture();
+    let (mut log, _) = rotated(&fixture);
+    fixture.disk.fail_writes(Some(ErrorKind::StorageFull));
+    fixture.pass(REST);
     drain(&mut log);
     assert!(log.is_disk_full() && log.failure().is_none());
-    assert_eq!(world.segments().len(), 2);
+    assert_eq!(fixture.segments().len(), 2);
 
-    world.disk.fail_writes(None);
-    world.pass(world.config.retry_after);
+    fixture.disk.fail_writes(None);
+    fixture.pass(fixture.config.retry_after);
     append(&mut log, 10);
     assert!(!log.is_disk_full());
     assert_eq!(log.stats().segments, 3);
@@ -124,30 +124,30 @@ fn a_draft_without_space_for_its_zeros_is_removed_and_made_again_later() {
 /// Compacts the whole log. Returns how many segments each job removes, and the number of throttled
 /// removals.
 fn removed_by_each_job(is_waited_for: bool) -> (Vec<usize>, usize) {
-    let mut world = World::new();
-    world.config.segment_bytes = REMOVED_BYTES_MAX / 2;
-    let (mut log, _) = world.open().unwrap();
-    while world.segments().len() < 7 {
-        append(&mut log, world.config.segment_bytes / 4 * 3);
+    let mut fixture = Fixture::new();
+    fixture.config.segment_bytes = REMOVED_BYTES_MAX / 2;
+    let (mut log, _) = fixture.open().unwrap();
+    while fixture.segments().len() < 7 {
+        append(&mut log, fixture.config.segment_bytes / 4 * 3);
     }
     if is_waited_for {
         log.keep_within(1);
-        let bytes = world.config.segment_bytes / 4 * 3;
+        let bytes = fixture.config.segment_bytes / 4 * 3;
         append(&mut log, bytes);
         assert!(!log.has_space(bytes));
     }
-    world.hold_jobs();
+    fixture.hold_jobs();
     let purge = Some((log.last_index(GROUP), Term(1)));
     log.submit(LogBatch { group: GROUP, purge, sync: true, ..LogBatch::default() }).unwrap();
-    let (mut before, mut removed) = (world.segments(), Vec::new());
-    while world.run_job() {
+    let (mut before, mut removed) = (fixture.segments(), Vec::new());
+    while fixture.run_job() {
         drain(&mut log);
-        let after = world.segments();
+        let after = fixture.segments();
         removed.push(before.iter().filter(|path| !after.contains(path)).count());
         before = after;
     }
     removed.retain(|count| *count > 0);
-    (removed, world.disk.gentle_removals())
+    (removed, fixture.disk.gentle_removals())
 }
 
 #[test]
@@ -158,8 +158,8 @@ fn old_segments_are_removed_gently_and_a_few_at_a_time_unless_a_write_waits_for_
 
 #[test]
 fn power_lost_between_or_within_steps_loses_nothing_and_leaves_no_draft() {
-    let run = |world: &World, oracle: &mut Oracle| {
-        let Ok((mut log, ..)) = open(world) else { return };
+    let run = |fixture: &Fixture, oracle: &mut Oracle| {
+        let Ok((mut log, ..)) = open(fixture) else { return };
         for _ in 0..8 {
             let batch = next(&log, 150_000);
             if !submit(&mut log, oracle, batch) {
@@ -167,18 +167,18 @@ fn power_lost_between_or_within_steps_loses_nothing_and_leaves_no_draft() {
             }
         }
     };
-    let whole = world();
+    let whole = fixture();
     run(&whole, &mut Oracle::default());
     assert_eq!(whole.segments().len(), 3);
     for operation in 1..=whole.disk.operations() {
         for crash in [Crash::Kill, Crash::Power, Crash::Torn(500)] {
-            let (world, mut oracle) = (world(), Oracle::default());
-            world.disk.cut_power_at(operation);
-            run(&world, &mut oracle);
-            world.disk.crash(crash);
-            let (log, found, _) = open(&world).unwrap();
+            let (fixture, mut oracle) = (fixture(), Oracle::default());
+            fixture.disk.cut_power_at(operation);
+            run(&fixture, &mut oracle);
+            fixture.disk.crash(crash);
+            let (log, found, _) = open(&fixture).unwrap();
             oracle.check(&found);
-            assert_eq!(world.segments().len() as u64, log.stats().segments, "{operation}");
+            assert_eq!(fixture.segments().len() as u64, log.stats().segments, "{operation}");
         }
     }
 }

@@ -7,7 +7,7 @@ use proptest::prelude::{Just, Strategy, any, prop_oneof, proptest};
 use proptest::{collection::vec, test_runner::Config};
 
 use super::model::{Oracle, content, submit};
-use super::world::{DIR, World, entries, hard};
+use super::world::{DIR, Fixture, entries, hard};
 use crate::log::manifest::{MANIFEST, Manifest};
 use crate::log::record::{HEADER_BYTES, Header, Position, RecordKind, SaltedPosition};
 use crate::log::segment::{SegmentDescriptor, read_header};
@@ -45,17 +45,17 @@ fn header() -> impl Strategy<Value = Header> {
     )
 }
 
-fn filled() -> (World, Oracle) {
-    let world = World::new();
+fn filled() -> (Fixture, Oracle) {
+    let fixture = Fixture::new();
     let mut oracle = Oracle::default();
-    let (mut log, _) = world.open().unwrap();
+    let (mut log, _) = fixture.open().unwrap();
     for index in 1..60 {
         assert!(submit(&mut log, &mut oracle, entries(index, index + 1, 1)));
         if index % 7 == 0 {
             assert!(submit(&mut log, &mut oracle, hard(index, 2, index - 1)));
         }
     }
-    (world, oracle)
+    (fixture, oracle)
 }
 
 proptest! {
@@ -108,21 +108,21 @@ proptest! {
         edits in vec((any::<usize>(), any::<usize>(), vec(any::<u8>(), 1..700)), 1..4),
         cut in any::<Option<u16>>(),
     ) {
-        let (world, oracle) = filled();
-        let mut paths = world.segments();
+        let (fixture, oracle) = filled();
+        let mut paths = fixture.segments();
         paths.push(Path::new(DIR).join(MANIFEST));
         for (file, at, bytes) in edits {
             let path = &paths[file % paths.len()];
-            let mut content = world.disk.content(path);
+            let mut content = fixture.disk.content(path);
             let at = at % content.len().min(4096);
             let end = content.len().min(at + bytes.len());
             content[at..end].copy_from_slice(&bytes[..end - at]);
             if let Some(cut) = cut {
                 content.truncate(usize::from(cut));
             }
-            world.disk.put(path, content);
+            fixture.disk.put(path, content);
         }
-        match world.open() {
+        match fixture.open() {
             Err(error) => assert!(error.is_damage(), "{error}"),
             Ok((log, recovered)) => {
                 let found = content(&log, &recovered);

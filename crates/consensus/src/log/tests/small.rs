@@ -3,15 +3,15 @@
 
 use super::disk::Crash;
 use super::model::{Oracle, open, submit, take};
-use super::world::{GROUP, World, drain, entries, entry, write};
+use super::world::{Fixture, GROUP, drain, entries, entry, write};
 use crate::id::{Index, Term};
 use crate::log::{Log, LogBatch};
 
 /// Returns a fixture whose segments have up to 64 KiB, or 4 KiB if they are small.
-fn world() -> World {
-    let mut world = World::new();
-    world.config.segment_bytes = 64 * 1024;
-    world
+fn fixture() -> Fixture {
+    let mut fixture = Fixture::new();
+    fixture.config.segment_bytes = 64 * 1024;
+    fixture
 }
 
 fn large(index: u64) -> LogBatch {
@@ -23,8 +23,8 @@ fn purge(last: u64) -> LogBatch {
     LogBatch { group: GROUP, purge, ..LogBatch::default() }
 }
 
-fn sizes(world: &World) -> Vec<usize> {
-    world.segments().iter().map(|path| world.disk.content(path).len()).collect()
+fn sizes(fixture: &Fixture) -> Vec<usize> {
+    fixture.segments().iter().map(|path| fixture.disk.content(path).len()).collect()
 }
 
 /// Writes small entries until the log reaches its size limit, and returns the last entry's index.
@@ -40,8 +40,8 @@ fn fill(log: &mut Log) -> u64 {
 
 #[test]
 fn a_log_that_is_to_stay_small_waits_to_be_cut_and_goes_on_right_behind_that() {
-    let world = world();
-    let (mut log, _) = world.open().unwrap();
+    let fixture = fixture();
+    let (mut log, _) = fixture.open().unwrap();
     log.keep_within(60_000);
     let last = fill(&mut log);
     assert!(log.is_limited() && !log.stats().disk_full, "the disk has space");
@@ -58,7 +58,7 @@ fn a_log_that_is_to_stay_small_waits_to_be_cut_and_goes_on_right_behind_that() {
 
 #[test]
 fn one_segment_beside_the_one_in_use_is_there_however_small_the_log_is_to_be() {
-    let (mut log, _) = world().open().unwrap();
+    let (mut log, _) = fixture().open().unwrap();
     log.keep_within(0);
     let mut next = 1;
     for _ in 0..10 {
@@ -72,8 +72,8 @@ fn one_segment_beside_the_one_in_use_is_there_however_small_the_log_is_to_be() {
 
 #[test]
 fn a_batch_that_no_small_segment_holds_gets_one_of_its_own() {
-    let world = world();
-    let (mut log, _) = world.open().unwrap();
+    let fixture = fixture();
+    let (mut log, _) = fixture.open().unwrap();
     log.keep_within(0);
     let last = fill(&mut log);
     write(&mut log, LogBatch { sync: true, ..purge(last) });
@@ -82,18 +82,18 @@ fn a_batch_that_no_small_segment_holds_gets_one_of_its_own() {
     assert!(log.has_space(20_000));
     write(&mut log, large(last + 1));
     assert!(
-        sizes(&world).iter().any(|bytes| (20_000..32_000).contains(bytes)),
+        sizes(&fixture).iter().any(|bytes| (20_000..32_000).contains(bytes)),
         "{:?}",
-        sizes(&world)
+        sizes(&fixture)
     );
     assert!(log.has_space(40) && log.stats().segments <= 3);
     drop(log);
-    assert_eq!(world.open().unwrap().1.groups[&GROUP].last, Index(last + 1));
+    assert_eq!(fixture.open().unwrap().1.groups[&GROUP].last, Index(last + 1));
 }
 
 #[test]
 fn an_entry_gets_space_even_if_each_attempt_follows_a_grant() {
-    let (mut log, _) = world().open().unwrap();
+    let (mut log, _) = fixture().open().unwrap();
     log.keep_within(0);
     let attempt = |_| {
         drain(&mut log);
@@ -104,11 +104,11 @@ fn an_entry_gets_space_even_if_each_attempt_follows_a_grant() {
 
 #[test]
 fn a_spare_that_is_too_small_for_one_batch_stays_where_there_is_no_space_for_a_larger_one() {
-    let world = world();
-    let (mut log, _) = world.open().unwrap();
+    let fixture = fixture();
+    let (mut log, _) = fixture.open().unwrap();
     log.keep_within(0);
     write(&mut log, entries(1, 2, 1));
-    world.disk.set_capacity(world.disk.used() + 8_000);
+    fixture.disk.set_capacity(fixture.disk.used() + 8_000);
     assert!(!log.has_space(30_000));
     drain(&mut log);
     assert!(log.stats().disk_full && !log.has_space(30_000));
@@ -117,8 +117,8 @@ fn a_spare_that_is_too_small_for_one_batch_stays_where_there_is_no_space_for_a_l
 }
 
 /// Submits small and large batches, and compacts the log, until the power fails.
-fn run(world: &World, oracle: &mut Oracle) {
-    let Ok((mut log, ..)) = open(world) else { return };
+fn run(fixture: &Fixture, oracle: &mut Oracle) {
+    let Ok((mut log, ..)) = open(fixture) else { return };
     log.keep_within(20_000);
     let mut index = 1;
     for round in 1..=4 {
@@ -142,17 +142,17 @@ fn run(world: &World, oracle: &mut Oracle) {
 
 #[test]
 fn power_lost_while_a_spare_gives_way_to_a_larger_one_loses_nothing() {
-    let whole = world();
+    let whole = fixture();
     run(&whole, &mut Oracle::default());
     let operations = whole.disk.operations();
     assert!(operations > 100, "{operations}");
     for operation in 1..=operations {
         for crash in [Crash::Kill, Crash::Power, Crash::Blocks(operation)] {
-            let (world, mut oracle) = (world(), Oracle::default());
-            world.disk.cut_power_at(operation);
-            run(&world, &mut oracle);
-            world.disk.crash(crash);
-            let (_, found, recovered) = open(&world)
+            let (fixture, mut oracle) = (fixture(), Oracle::default());
+            fixture.disk.cut_power_at(operation);
+            run(&fixture, &mut oracle);
+            fixture.disk.crash(crash);
+            let (_, found, recovered) = open(&fixture)
                 .unwrap_or_else(|error| panic!("operation {operation}, {crash:?}: {error}"));
             match recovered.groups.values().any(|group| group.doubt.is_some()) {
                 false => oracle.check(&found),

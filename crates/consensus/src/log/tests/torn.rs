@@ -3,13 +3,13 @@
 
 use std::path::PathBuf;
 
-use super::world::{GROUP, World, entry, read, write};
+use super::world::{Fixture, GROUP, entry, read, write};
 use crate::id::Index;
 use crate::log::{LogBatch, LogEntry, TruncationReason};
 
 /// A log with one durable write, and a segment's bytes before and after a second one.
 struct TornWriteFixture {
-    world: World,
+    fixture: Fixture,
     path: PathBuf,
     before: Vec<u8>,
     after: Vec<u8>,
@@ -21,24 +21,24 @@ impl TornWriteFixture {
     /// Performs two log writes. `durable` lists the entry sizes of the first write, and `written`
     /// lists those of the second write.
     fn new(durable: &[usize], written: &[usize]) -> Self {
-        let mut world = World::new();
+        let mut fixture = Fixture::new();
         // The first segment has space for both writes.
-        world.config.segment_bytes = 128 * 1024;
-        world.config.reserve_bytes = 32 * 1024;
+        fixture.config.segment_bytes = 128 * 1024;
+        fixture.config.reserve_bytes = 32 * 1024;
         let batch = |from: u64, sizes: &[usize]| {
             let entries = (from..).zip(sizes).map(|(index, bytes)| entry(index, 3, *bytes));
             LogBatch { group: GROUP, entries: entries.collect(), sync: true, ..LogBatch::default() }
         };
-        let (mut log, _) = world.open().unwrap();
+        let (mut log, _) = fixture.open().unwrap();
         let first = batch(1, durable);
         let second = batch(1 + durable.len() as u64, written);
         write(&mut log, first.clone());
-        let path = world.segments()[0].clone();
-        let before = world.disk.content(&path);
+        let path = fixture.segments()[0].clone();
+        let before = fixture.disk.content(&path);
         write(&mut log, second.clone());
         drop(log);
-        let after = world.disk.content(&path);
-        Self { world, path, before, after, durable: first.entries, written: second.entries }
+        let after = fixture.disk.content(&path);
+        Self { fixture, path, before, after, durable: first.entries, written: second.entries }
     }
 
     /// Divides the segment into blocks of `bytes`, and returns the numbers of the blocks that the
@@ -49,17 +49,17 @@ impl TornWriteFixture {
     }
 
     /// Returns a fixture in which only the blocks in `kept` of the second write are on disk.
-    fn keeping(&self, bytes: usize, kept: &[usize]) -> World {
+    fn keeping(&self, bytes: usize, kept: &[usize]) -> Fixture {
         let mut content = self.before.clone();
         for unit in kept {
             let span = unit * bytes..((unit + 1) * bytes).min(content.len());
             content[span.clone()].copy_from_slice(&self.after[span]);
         }
-        let image = self.world.disk.image();
+        let image = self.fixture.disk.image();
         image.put(&self.path, content);
-        let mut world = World::on(image);
-        world.config = self.world.config;
-        world
+        let mut fixture = Fixture::on(image);
+        fixture.config = self.fixture.config;
+        fixture
     }
 
     /// Recovers a log in which only the blocks in `kept` of the second write are on disk. Returns
@@ -157,9 +157,9 @@ fn a_sector_that_is_missing_below_the_durable_mark_is_damage() {
     let sector = at.div_ceil(512);
     let mut content = torn.after.clone();
     content[sector * 512..(sector + 1) * 512].fill(0);
-    let image = torn.world.disk.image();
+    let image = torn.fixture.disk.image();
     image.put(&torn.path, content);
-    let mut world = World::on(image);
-    world.config = torn.world.config;
-    assert!(world.open().unwrap_err().is_damage());
+    let mut fixture = Fixture::on(image);
+    fixture.config = torn.fixture.config;
+    assert!(fixture.open().unwrap_err().is_damage());
 }

@@ -8,7 +8,7 @@ use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use quorate_env::clock::Sleep;
-use quorate_env::net::Connecting;
+use quorate_env::net::ConnectFuture;
 use quorate_env::tasks::{Job, Task};
 use quorate_env::{Clock, Env, Lane, Listener, Mono, Net, Rng, Tasks};
 
@@ -52,7 +52,7 @@ impl Net for NoNet {
     fn listen(&self, _addr: &str) -> std::io::Result<Box<dyn Listener>> {
         Err(std::io::ErrorKind::Unsupported.into())
     }
-    fn connect(&self, _addr: &str) -> Connecting {
+    fn connect(&self, _addr: &str) -> ConnectFuture {
         Box::pin(std::future::ready(Err(std::io::ErrorKind::Unsupported.into())))
     }
 }
@@ -84,7 +84,7 @@ impl Tasks for ManualJobQueue {
 
 /// The fake disk, clock and worker threads, and the settings, with which a test opens a log.
 #[derive(Clone)]
-pub(crate) struct World {
+pub(crate) struct Fixture {
     pub(super) disk: FaultyDisk,
     pub(crate) config: LogConfig,
     clock: Arc<ManualClock>,
@@ -92,7 +92,7 @@ pub(crate) struct World {
     rng: Arc<CountingRng>,
 }
 
-impl World {
+impl Fixture {
     pub(crate) fn new() -> Self {
         Self::on(FaultyDisk::new())
     }
@@ -100,7 +100,7 @@ impl World {
     pub(super) fn on(disk: FaultyDisk) -> Self {
         let config = LogConfig {
             segment_bytes: 4096,
-            share: crate::ReplicaResourceShare::WHOLE,
+            share: crate::ResourceShare::WHOLE,
             reserve_bytes: 512,
             retry_after: Duration::from_secs(1),
         };
@@ -132,7 +132,7 @@ impl World {
         self.clock.0.fetch_add(ms, Ordering::Relaxed);
     }
 
-    /// From now on, jobs wait for [`World::run_job`].
+    /// From now on, jobs wait for [`Fixture::run_job`].
     pub(super) fn hold_jobs(&self) {
         self.jobs.held.store(true, Ordering::Relaxed);
     }

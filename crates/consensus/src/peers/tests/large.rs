@@ -99,17 +99,17 @@ impl Stream for AlwaysReadyStream {
 #[test]
 fn a_large_entry_is_checked_sent_and_received_in_pieces_and_never_copied() {
     Executor::new().unwrap().run(async {
-        let beat = || KeepaliveTimer::new(&env(), Duration::from_hours(1));
+        let keepalive = || KeepaliveTimer::new(&env(), Duration::from_hours(1));
         let entry = Bytes::from(b"0123456789a".repeat(ENTRY_BYTES / 11));
         let (addr, link_kind) = (String::new(), LinkKind::Bulk);
         let to = link::LinkTarget { node: NodeId(2), instance: 1, addr, link_kind };
-        let link = link::ReconnectingPeerLink::new(to, crate::ReplicaResourceShare::WHOLE);
+        let link = link::PeerLink::new(to, crate::ResourceShare::WHOLE);
         link.up.set(true);
         for tail in [Bytes::from_static(b"before"), entry.clone(), Bytes::from_static(b"after")] {
             assert!(link.push(FrameKind::Raft, |out| out.push(b'>'), Some(&tail)));
         }
         let sender = AlwaysReadyStream::default();
-        let sent = sender.turns(link::pump(&link, Box::new(sender.clone()), beat(), &|| 1));
+        let sent = sender.turns(link::pump(&link, Box::new(sender.clone()), keepalive(), &|| 1));
         assert!(sent[..TURNS].iter().all(|bytes| *bytes < 100), "checking takes turns: {sent:?}");
         assert!(sent.iter().all(|bytes| *bytes <= TURN_BYTES_MAX), "{sent:?}");
         assert_eq!(sender.moved_in_place(&entry), entry.len());
@@ -119,7 +119,7 @@ fn a_large_entry_is_checked_sent_and_received_in_pieces_and_never_copied() {
         let (hello, stream) =
             (Hello::to_anyone(AdmitAllPeers.info(), ConnectionPurpose::Bulk), receiver.clone());
         let reading =
-            incoming::read_frames(&AdmitAllPeers, &inbox, &hello, beat(), Box::new(stream));
+            incoming::read_frames(&AdmitAllPeers, &inbox, &hello, keepalive(), Box::new(stream));
         let received = receiver.turns(reading);
         assert!(received.iter().all(|bytes| *bytes <= TURN_BYTES_MAX), "{received:?}");
         let payloads = Vec::from_iter(std::iter::from_fn(|| match inbox.pop()? {

@@ -3,7 +3,7 @@
 //! A lookup of a new key checks the filters of all runs in the first level. There are dozens, and
 //! nearly all checks are negative. The filters of `lsm-tree` parse their header on every lookup and
 //! probe sequentially. This implementation parses the header once. A caller first probes two bits
-//! in each of many filters, which the CPU can do in parallel ([`Filter::is_likely`]), and then
+//! in each of many filters, which the CPU can do in parallel ([`BloomFilter::is_likely`]), and then
 //! probes all bits in the few remaining filters.
 
 use std::fs::File;
@@ -18,7 +18,7 @@ const HEAD: [u8; 6] = [b'L', b'S', b'M', 3, 0, 0];
 
 /// A Bloom filter, held in memory with its header already parsed.
 #[derive(Clone)]
-pub(super) struct Filter {
+pub(super) struct BloomFilter {
     block: UserValue,
     bits: u64,
     /// 2^128 divided by [`Self::bits`], rounded up.
@@ -32,7 +32,7 @@ const BITS_AT: usize = HEAD.len() + 16;
 /// The filter partitions of one table, in key order. Each partition except the last is paired with
 /// its last key.
 #[derive(Clone)]
-pub(super) struct Filters(Arc<[(Option<UserKey>, Filter)]>);
+pub(super) struct Filters(Arc<[(Option<UserKey>, BloomFilter)]>);
 
 /// Where the filters of `table` are in its `file`.
 fn places(table: &Table, file: &File) -> Option<Vec<(Option<UserKey>, BlockHandle)>> {
@@ -59,7 +59,7 @@ impl Filters {
         let file = File::open(&*table.path).ok()?;
         let read = |(end, place)| {
             let block = Block::from_file(&file, place, CompressionType::None).ok()?;
-            Some((end, Filter::decode(block.data)?))
+            Some((end, BloomFilter::decode(block.data)?))
         };
         places(table, &file)?.into_iter().map(read).collect::<Option<_>>().map(Self)
     }
@@ -71,7 +71,7 @@ impl Filters {
     }
 
     /// The filter, if there is only one.
-    pub(super) fn only(&self) -> Option<Filter> {
+    pub(super) fn only(&self) -> Option<BloomFilter> {
         if let [(_, filter)] = &*self.0 { Some(filter.clone()) } else { None }
     }
 
@@ -82,7 +82,7 @@ impl Filters {
     }
 }
 
-impl Filter {
+impl BloomFilter {
     fn decode(block: UserValue) -> Option<Self> {
         let numbers = block.strip_prefix(&HEAD[..])?;
         let (bits, numbers) = numbers.split_first_chunk()?;
@@ -154,7 +154,7 @@ mod tests {
             (0..keys).for_each(|key| builder.set_with_hash(hash(key)));
             let bytes = builder.build();
             let tree = StandardBloomFilterReader::new(&bytes).unwrap();
-            let ours = Filter::decode(UserValue::from(&bytes)).unwrap();
+            let ours = BloomFilter::decode(UserValue::from(&bytes)).unwrap();
             let mut likely = 0;
             for key in 0..2 * keys + 10_000 {
                 let there = tree.contains_hash(hash(key));
@@ -193,13 +193,13 @@ mod tests {
         let mut builder = BloomConstructionPolicy::BitsPerKey(10.0).init(100);
         builder.set_with_hash(7);
         let bytes = builder.build();
-        assert!(Filter::decode(UserValue::from(&bytes)).is_some());
+        assert!(BloomFilter::decode(UserValue::from(&bytes)).is_some());
         for at in 0..6 {
             let mut other = bytes.clone();
             other[at] ^= 1;
-            assert!(Filter::decode(UserValue::from(&other)).is_none(), "byte {at}");
+            assert!(BloomFilter::decode(UserValue::from(&other)).is_none(), "byte {at}");
         }
-        assert!(Filter::decode(UserValue::from(&bytes[..bytes.len() - 1])).is_none());
-        assert!(Filter::decode(UserValue::from(&bytes[..10])).is_none());
+        assert!(BloomFilter::decode(UserValue::from(&bytes[..bytes.len() - 1])).is_none());
+        assert!(BloomFilter::decode(UserValue::from(&bytes[..10])).is_none());
     }
 }

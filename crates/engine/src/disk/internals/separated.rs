@@ -26,14 +26,14 @@ pub(super) const MAGIC: &[u8; 4] = b"BLOB";
 pub(in crate::disk) const HEADER_BYTES: usize = 4 + 16 + 8 + 2 + 4 + 4;
 
 /// The value files of one version of a tree. The files stay on disk as long as they are in use.
-pub(super) struct Separated {
+pub(super) struct ValueFiles {
     tree: TreeId,
     files: BTreeMap<u64, BlobFile>,
     cache: Arc<Cache>,
     open: Option<Arc<DescriptorTable>>,
 }
 
-impl Separated {
+impl ValueFiles {
     /// The value files of `tree`, by their numbers.
     pub(super) fn new(files: BTreeMap<u64, BlobFile>, tree: &AnyTree) -> Self {
         let config = tree.tree_config();

@@ -19,8 +19,8 @@ use lsm_tree::{
     AbstractTree, AnyTree, InternalValue, SeqNo, Table, TableId, UserKey, UserValue, ValueType,
 };
 
-use super::filter::{Filter, Filters};
-use super::separated::Separated;
+use super::filter::{BloomFilter, Filters};
+use super::separated::ValueFiles;
 
 /// How many filters get the quick two-bit check together, before any is checked in full.
 const ASKED_FIRST: usize = 64;
@@ -32,9 +32,9 @@ pub(in crate::disk) struct Tables {
     runs: Vec<Run>,
     /// The first level's filters again, in one array for fast lookups: one for each run, and `None`
     /// where a run has more than one filter.
-    first: Vec<Option<Filter>>,
+    first: Vec<Option<BloomFilter>>,
     memory_bytes: u64,
-    separated: Separated,
+    separated: ValueFiles,
 }
 
 /// Tables whose keys do not overlap, in key order.
@@ -134,7 +134,7 @@ impl Tables {
             }
         }
         let files = version.blob_files.iter().map(|file| (file.id(), file.clone()));
-        let separated = Separated::new(files.collect(), tree);
+        let separated = ValueFiles::new(files.collect(), tree);
         let mut tables = Self { runs, first, memory_bytes: 0, separated };
         let bytes = |(_, (table, filters)): (_, (&Table, &Option<Filters>))| {
             let parts = table.regions.index.map_or(0, |_| table.regions.tli.size());
@@ -179,7 +179,7 @@ impl Tables {
             if let Some(item) = table.get(key, SeqNo::MAX, hash)? {
                 let value = match item.key.value_type {
                     ValueType::Value => item.value.len() as u64,
-                    ValueType::Indirection => Separated::bytes_of(&item)?,
+                    ValueType::Indirection => ValueFiles::bytes_of(&item)?,
                     ValueType::Tombstone | ValueType::WeakTombstone => return Ok(0),
                 };
                 return Ok(key.len() as u64 + value);
@@ -195,8 +195,9 @@ impl Tables {
 
     /// Returns the tables that may contain `key`, newest first.
     fn tables_that_may_have(&self, key: &[u8], hash: u64) -> impl Iterator<Item = &Table> {
-        let is_likely =
-            |filter: &Option<Filter>| filter.as_ref().is_none_or(|filter| filter.is_likely(hash));
+        let is_likely = |filter: &Option<BloomFilter>| {
+            filter.as_ref().is_none_or(|filter| filter.is_likely(hash))
+        };
         // Check all filters of the first level up front, without branches that the processor could
         // mispredict.
         let asked = self.first.iter().take(ASKED_FIRST).enumerate();

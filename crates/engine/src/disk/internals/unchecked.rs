@@ -47,7 +47,7 @@ fn read<const N: usize>(file: &File, at: u64, len: u64) -> io::Result<Option<[u8
 }
 
 /// The table of contents of a file.
-struct Contents {
+struct FileToc {
     file: File,
     len: u64,
     /// Where the first section is listed.
@@ -55,7 +55,7 @@ struct Contents {
     count: u32,
 }
 
-impl Contents {
+impl FileToc {
     /// `None` if the trailer does not point to a table of contents. The tree detects that damage by
     /// itself.
     fn find(path: &Path) -> io::Result<Option<Self>> {
@@ -103,7 +103,7 @@ pub(in crate::disk) fn before_open(path: &Path) -> Result<(), EngineError> {
         };
         for entry in entries {
             let path = entry?.path();
-            let contents = if path.is_file() { Contents::find(&path)? } else { None };
+            let contents = if path.is_file() { FileToc::find(&path)? } else { None };
             if contents.is_some_and(|it| u64::from(it.count) * SECTION_BYTES > it.len - it.first) {
                 return Err(damaged("the table of contents", &path));
             }
@@ -114,19 +114,19 @@ pub(in crate::disk) fn before_open(path: &Path) -> Result<(), EngineError> {
 
 /// The files that were checked for compaction since the tree was opened.
 #[derive(Debug, Default)]
-pub(in crate::disk) struct Checked {
+pub(in crate::disk) struct CheckedFiles {
     tables: BTreeSet<u64>,
     values: BTreeSet<u64>,
 }
 
-impl Checked {
+impl CheckedFiles {
     /// Checks the files that the next compaction of `tree` may read. Each file is checked only
     /// once.
     pub(in crate::disk) fn before_compaction(&mut self, tree: &AnyTree) -> Result<(), EngineError> {
         let (version, mut now) = (tree.current_version(), Self::default());
         for table in version.iter_tables() {
             let is_right = self.tables.contains(&table.id())
-                || Contents::find(&table.path)?.map_or(Ok(false), |it| it.has_right_links())?;
+                || FileToc::find(&table.path)?.map_or(Ok(false), |it| it.has_right_links())?;
             if !is_right {
                 return Err(damaged("the list of value files", &table.path));
             }

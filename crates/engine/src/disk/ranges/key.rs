@@ -5,7 +5,7 @@
 
 use std::cmp::Ordering;
 
-use crate::background::Grouping;
+use crate::background::RangeGrouping;
 
 /// The number of bytes that a key stores inline.
 const INLINE_BYTES: usize = 3 * size_of::<u64>() - 1;
@@ -24,7 +24,7 @@ impl RangeKey {
     /// Converts `key`, which must belong to a range.
     #[inline]
     pub(super) fn new(key: &[u8]) -> Self {
-        let suffix = key.get(Grouping::PREFIX_BYTES..).expect("the key belongs to a range");
+        let suffix = key.get(RangeGrouping::PREFIX_BYTES..).expect("the key belongs to a range");
         let (start, rest) = suffix.split_at(suffix.len().min(INLINE_BYTES));
         let mut words = [[0; size_of::<u64>()]; 3];
         words.as_flattened_mut().split_at_mut(start.len()).0.copy_from_slice(start);
@@ -77,7 +77,7 @@ mod tests {
     fn keys() -> impl Strategy<Value = Vec<u8>> {
         let end = prop::collection::vec(prop::sample::select(vec![0, 1, 23, 255]), 0..5);
         (0..INLINE_BYTES + 3, end)
-            .prop_map(|(zeros, end)| [vec![0; Grouping::PREFIX_BYTES + zeros], end].concat())
+            .prop_map(|(zeros, end)| [vec![0; RangeGrouping::PREFIX_BYTES + zeros], end].concat())
     }
 
     proptest! {
@@ -88,7 +88,7 @@ mod tests {
 
         #[test]
         fn a_key_is_restored_exactly(key in keys()) {
-            let mut restored = key[..Grouping::PREFIX_BYTES].to_vec();
+            let mut restored = key[..RangeGrouping::PREFIX_BYTES].to_vec();
             RangeKey::new(&key).append_to(&mut restored);
             prop_assert_eq!(restored, key);
         }

@@ -14,7 +14,7 @@ fn a_record_on_disk_is_cold_until_it_is_fetched() {
     let mut engine = factory.open(dir.path()).unwrap().unwrap();
     let (key, value) = model.first_key_value().unwrap();
     let resident = |engine: &dyn Engine, key: &[u8]| {
-        engine.resident().get(key).map(|found| found.map(Found::into_bytes))
+        engine.resident().get(key).map(|found| found.map(FoundValue::into_bytes))
     };
     assert!(matches!(resident(&*engine, key), Err(EngineError::Deferred(_))));
     assert!(matches!(resident(&*engine, b"absent"), Err(EngineError::Deferred(_))));
@@ -56,7 +56,7 @@ fn a_record_fetched_before_a_change_is_not_cached() {
     // Use a cache so small that it retains no written record.
     let factory = DiskFactory::new(DiskOptions { cache_bytes: 2, ..SMALL });
     for flush in [false, true] {
-        let mut engine = Attended::inline(factory.open(dir.path()).unwrap().unwrap());
+        let mut engine = ThreadedEngine::inline(factory.open(dir.path()).unwrap().unwrap());
         let key = model.keys().next().unwrap().clone();
         let fetch = engine
             .background_mut()
@@ -99,12 +99,12 @@ fn replaced_records_are_read_once_even_if_the_cache_is_full() {
         let fetched = background.fetch(batch).expect("the records are cold").run();
         reads += fetched.records.len();
         background.admit(fetched);
-        if let Some(evicted) = background.fetch(batch).map(Fetch::run) {
+        if let Some(evicted) = background.fetch(batch).map(FetchJob::run) {
             reads += evicted.records.len();
             assert!(background.hold(evicted));
         }
         for need in batch {
-            assert!(!matches!(engine.replaced(&need.key).unwrap(), Replaced::Absent));
+            assert!(!matches!(engine.replaced(&need.key).unwrap(), OldRecord::Absent));
             engine.put_copy(&need.key, &[2; 512]).unwrap();
         }
         engine.write(engine.applied() + 1).unwrap();
@@ -116,7 +116,7 @@ fn replaced_records_are_read_once_even_if_the_cache_is_full() {
 #[test]
 fn prefetching_large_values_respects_the_memory_limit() {
     let dir = tempfile::tempdir().unwrap();
-    let mut engine = Attended::inline(fresh(dir.path(), SMALL));
+    let mut engine = ThreadedEngine::inline(fresh(dir.path(), SMALL));
     let keys: Vec<Vec<u8>> = (0..200_u32).map(|n| n.to_be_bytes().to_vec()).collect();
     for (applied, key) in (1..).zip(&keys) {
         engine.put(key, Bytes::from(vec![7; 10_000])).unwrap();
@@ -271,11 +271,11 @@ fn records_read_before_a_flush_ended_are_not_held() {
     assert!(engine.background_mut().unwrap().hold(fresh));
     engine.put(&key, Bytes::from_static(b"newer")).unwrap();
     engine.write(engine.applied() + 1).unwrap();
-    let mut engine = Attended::inline(engine);
+    let mut engine = ThreadedEngine::inline(engine);
     engine.background_mut().unwrap().checkpoint();
     engine.attend().unwrap();
     assert_eq!(engine.durable_applied(), engine.applied());
     assert!(!engine.background_mut().unwrap().hold(stale), "the flush has made it old");
-    let found = engine.get(&key).unwrap().map(Found::into_bytes);
+    let found = engine.get(&key).unwrap().map(FoundValue::into_bytes);
     assert_eq!(found, Some(Bytes::from_static(b"newer")));
 }

@@ -8,7 +8,8 @@ fn a_crash_loses_whole_batches_and_none_that_was_durable() {
     let homes = RefCell::new(&mut homes);
     let factory = DiskFactory::new(SMALL);
     let attend = |engine, threads| -> Box<dyn Engine> {
-        let attended = if threads { Attended::threaded(engine) } else { Attended::inline(engine) };
+        let attended =
+            if threads { ThreadedEngine::threaded(engine) } else { ThreadedEngine::inline(engine) };
         Box::new(attended)
     };
     for threads in [false, true] {
@@ -46,7 +47,7 @@ fn writes_continue_after_any_number_of_crashes() {
         let taken = engine.background_mut().unwrap().take_work();
         drop((taken, engine));
         engine = factory.open(dir.path()).unwrap().unwrap();
-        let mut attended = Attended::inline(engine);
+        let mut attended = ThreadedEngine::inline(engine);
         for n in 0..30_u64 {
             let key = format!("key:{}", n * 31 + life);
             attended.put(key.as_bytes(), Bytes::from(vec![1; 500])).unwrap();

@@ -115,7 +115,7 @@ fn no_memory_is_reserved_for_a_count_with_a_flipped_bit() {
     ];
     for (folder, find, expected) in cases {
         let dir = tempfile::tempdir().unwrap();
-        let mut engine = Attended::inline(fresh(dir.path(), SMALL));
+        let mut engine = ThreadedEngine::inline(fresh(dir.path(), SMALL));
         for key in 0..400_u64 {
             engine.put(&key.to_be_bytes(), Bytes::from(vec![1; 5_000])).unwrap();
             engine.write(engine.applied() + 1).unwrap();
@@ -125,7 +125,7 @@ fn no_memory_is_reserved_for_a_count_with_a_flipped_bit() {
         flip_counts(&dir.path().join("state-1").join(folder), find);
         // Half of each value file is deleted, so that compaction rewrites the rest.
         let met = DiskFactory::new(SMALL).open(dir.path()).and_then(|engine| {
-            let mut engine = Attended::inline(engine.unwrap());
+            let mut engine = ThreadedEngine::inline(engine.unwrap());
             for key in (0..400_u64).step_by(2) {
                 engine.delete(&key.to_be_bytes())?;
             }

@@ -11,8 +11,8 @@ fn key(n: u32) -> Vec<u8> {
 }
 
 /// An engine with a queue of [`RECORDS`] records on the disk.
-fn queue(dir: &Path) -> Attended<Box<dyn Engine>> {
-    let mut engine = Attended::inline(fresh(dir, SMALL));
+fn queue(dir: &Path) -> ThreadedEngine<Box<dyn Engine>> {
+    let mut engine = ThreadedEngine::inline(fresh(dir, SMALL));
     for n in 0..RECORDS {
         engine.put(&key(n), Bytes::from_static(b"value")).unwrap();
         if n % 500 == 0 {
@@ -167,17 +167,17 @@ fn compare(reader: &dyn Reader, model: &Model, (from, to, count): (u32, u32, usi
 #[test]
 fn scans_match_the_model_after_random_puts_and_deletes() {
     let dir = tempfile::tempdir().unwrap();
-    let mut engine = Attended::inline(fresh(dir.path(), SMALL));
+    let mut engine = ThreadedEngine::inline(fresh(dir.path(), SMALL));
     let (mut model, mut views) = (Model::new(), Vec::new());
     let mut state = 1_u64;
-    let mut dice = |bound: u32| {
+    let mut rng = |bound: u32| {
         state =
             state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
         u32::try_from((state >> 33) % u64::from(bound)).unwrap()
     };
     let (mut went_around, mut in_batch) = (0, false);
     for step in 0..1_000_u32 {
-        let (at, what) = (dice(RECORDS), dice(8));
+        let (at, what) = (rng(RECORDS), rng(8));
         // Views are taken, and report their gaps, between batches only.
         if what > 4 && in_batch {
             engine.write(engine.applied() + 1).unwrap();
@@ -187,13 +187,13 @@ fn scans_match_the_model_after_random_puts_and_deletes() {
         in_batch |= what <= 4;
         match what {
             0..=2 => {
-                for n in at..(at + dice(900)).min(RECORDS) {
+                for n in at..(at + rng(900)).min(RECORDS) {
                     engine.delete(&key(n)).unwrap();
                     model.remove(&key(n));
                 }
             }
             3 | 4 => {
-                let (count, apart) = (dice(60), 1 + dice(40));
+                let (count, apart) = (rng(60), 1 + rng(40));
                 for n in (0..count).map(|n| (at + n * apart) % RECORDS) {
                     let value = Bytes::from(step.to_be_bytes().repeat(10));
                     engine.put(&key(n), value.clone()).unwrap();
@@ -202,19 +202,19 @@ fn scans_match_the_model_after_random_puts_and_deletes() {
             }
             5 if views.len() < 5 => {
                 let mut view = engine.view();
-                if dice(2) == 0 {
+                if rng(2) == 0 {
                     view.remember_ranges();
                 }
                 views.push((view, model.clone()));
             }
             _ if !views.is_empty() => {
-                let (mut view, then) = views.swap_remove(dice(5) as usize % views.len());
+                let (mut view, then) = views.swap_remove(rng(5) as usize % views.len());
                 for _ in 0..3 {
-                    let from = dice(RECORDS);
-                    compare(&view, &then, (from, from + dice(RECORDS), 1 + dice(300) as usize));
+                    let from = rng(RECORDS);
+                    compare(&view, &then, (from, from + rng(RECORDS), 1 + rng(300) as usize));
                 }
                 let fetched = view.take_fetched();
-                if dice(2) == 0 {
+                if rng(2) == 0 {
                     engine.background_mut().unwrap().admit(fetched);
                 } else {
                     engine.background_mut().unwrap().hold(fetched);
@@ -226,12 +226,12 @@ fn scans_match_the_model_after_random_puts_and_deletes() {
         let all = (0, RECORDS, usize::MAX);
         compare(&engine, &model, all);
         let once = passed(&engine) - before;
-        if in_batch && dice(2) == 0 {
+        if in_batch && rng(2) == 0 {
             engine.write(engine.applied() + 1).unwrap();
             engine.background_mut().unwrap().release();
             in_batch = false;
         }
-        compare(&engine, &model, (at, at + dice(RECORDS), 1 + dice(300) as usize));
+        compare(&engine, &model, (at, at + rng(RECORDS), 1 + rng(300) as usize));
         let before = passed(&engine);
         compare(&engine, &model, all);
         went_around += u32::from(passed(&engine) - before < once);

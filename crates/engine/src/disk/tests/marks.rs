@@ -6,8 +6,9 @@ use super::*;
 
 /// An engine with `keys` plain records of a kilobyte, and twice as many others, all on the disk and
 /// in no cache.
-fn with_plain_records(dir: &Path, keys: u32) -> Attended<Box<dyn Engine>> {
-    let mut engine = Attended::inline(fresh(dir, DiskOptions { flush_bytes: 64 << 10, ..SMALL }));
+fn with_plain_records(dir: &Path, keys: u32) -> ThreadedEngine<Box<dyn Engine>> {
+    let mut engine =
+        ThreadedEngine::inline(fresh(dir, DiskOptions { flush_bytes: 64 << 10, ..SMALL }));
     for key in 0..keys {
         for kind in [b"plain", b"other", b"third"] {
             let key = [&kind[..], &key.to_be_bytes()].concat();
@@ -45,25 +46,29 @@ fn a_plain_record_is_replaced_and_removed_without_the_device_and_read_with_it() 
             engine.background_mut().unwrap().fetch(&[only_replaced(other)]).is_some(),
             "{key} was not marked"
         );
-        assert!(matches!(engine.replaced(&plain).unwrap(), Replaced::Plain), "{key}");
+        assert!(matches!(engine.replaced(&plain).unwrap(), OldRecord::Plain), "{key}");
     }
     assert_eq!(engine.stats().waited_reads, 0);
     // Marks follow every change within one batch.
     let key = plain_key(7);
     engine.delete(&key).unwrap();
-    assert!(matches!(engine.replaced(&key).unwrap(), Replaced::Absent));
+    assert!(matches!(engine.replaced(&key).unwrap(), OldRecord::Absent));
     engine.put(&key, Bytes::from_static(b"new")).unwrap();
-    assert!(matches!(engine.replaced(&key).unwrap(), Replaced::Record(found) if &*found == b"new"));
+    assert!(
+        matches!(engine.replaced(&key).unwrap(), OldRecord::Record(found) if &*found == b"new")
+    );
     engine.write(151).unwrap();
     engine.background_mut().unwrap().checkpoint();
     engine.rest().unwrap();
-    assert!(matches!(engine.replaced(&key).unwrap(), Replaced::Record(found) if &*found == b"new"));
+    assert!(
+        matches!(engine.replaced(&key).unwrap(), OldRecord::Record(found) if &*found == b"new")
+    );
     engine.delete(&plain_key(8)).unwrap();
     engine.write(152).unwrap();
     engine.background_mut().unwrap().checkpoint();
     engine.rest().unwrap();
-    assert!(matches!(engine.replaced(&plain_key(8)).unwrap(), Replaced::Absent));
-    assert!(matches!(engine.replaced(&plain_key(9)).unwrap(), Replaced::Plain));
+    assert!(matches!(engine.replaced(&plain_key(8)).unwrap(), OldRecord::Absent));
+    assert!(matches!(engine.replaced(&plain_key(9)).unwrap(), OldRecord::Plain));
 }
 
 #[test]
@@ -73,19 +78,19 @@ fn after_a_reset_or_a_restart_nothing_is_plain_that_was_not_marked_since() {
     engine.seal(b"").unwrap();
     drop(engine);
     let mut engine = DiskFactory::new(SMALL).open(dir.path()).unwrap().unwrap();
-    assert!(matches!(engine.replaced(&plain_key(7)).unwrap(), Replaced::Record(_)));
+    assert!(matches!(engine.replaced(&plain_key(7)).unwrap(), OldRecord::Record(_)));
     engine.put(&plain_key(7), Bytes::from_static(b"new")).unwrap();
     engine.mark_plain(&plain_key(7));
     engine.write(51).unwrap();
     engine.reset();
-    assert!(matches!(engine.replaced(&plain_key(7)).unwrap(), Replaced::Absent));
+    assert!(matches!(engine.replaced(&plain_key(7)).unwrap(), OldRecord::Absent));
 }
 
 #[test]
 fn a_new_key_is_put_without_a_disk_read() {
     let dir = tempfile::tempdir().unwrap();
     let options = DiskOptions { cache_bytes: 1 << 20, flush_bytes: 64 << 10 };
-    let mut engine = Attended::inline(fresh(dir.path(), options));
+    let mut engine = ThreadedEngine::inline(fresh(dir.path(), options));
     let key = |n: u32| [&b"key"[..], &n.to_be_bytes()].concat();
     for n in 0..3_000 {
         engine.put(&key(n), Bytes::from(vec![1; 300])).unwrap();
@@ -111,7 +116,7 @@ fn a_new_key_is_put_without_a_disk_read() {
     let before = engine.stats().waited_reads;
     for key in &new {
         if engine.background_mut().unwrap().fetch(&[only_replaced(key)]).is_none() {
-            assert!(matches!(engine.replaced(key).unwrap(), Replaced::Absent));
+            assert!(matches!(engine.replaced(key).unwrap(), OldRecord::Absent));
         }
     }
     assert_eq!(engine.stats().waited_reads, before);
@@ -120,19 +125,19 @@ fn a_new_key_is_put_without_a_disk_read() {
     let key = new.iter().find(&mut is_known).unwrap();
     // Once the key exists it is no longer absent: in the open batch, in memory, and after a flush.
     engine.put(key, Bytes::from_static(b"new")).unwrap();
-    assert!(matches!(engine.replaced(key).unwrap(), Replaced::Record(_)));
+    assert!(matches!(engine.replaced(key).unwrap(), OldRecord::Record(_)));
     engine.write(3_002).unwrap();
-    assert!(matches!(engine.replaced(key).unwrap(), Replaced::Record(_)));
+    assert!(matches!(engine.replaced(key).unwrap(), OldRecord::Record(_)));
     engine.background_mut().unwrap().checkpoint();
     engine.rest().unwrap();
     assert!(engine.background_mut().unwrap().fetch(&[only_replaced(key)]).is_some());
-    assert!(matches!(engine.replaced(key).unwrap(), Replaced::Record(_)));
+    assert!(matches!(engine.replaced(key).unwrap(), OldRecord::Record(_)));
     // Once it is deleted, it is absent again.
     engine.delete(key).unwrap();
-    assert!(matches!(engine.replaced(key).unwrap(), Replaced::Absent));
+    assert!(matches!(engine.replaced(key).unwrap(), OldRecord::Absent));
     engine.write(3_003).unwrap();
-    assert!(matches!(engine.replaced(key).unwrap(), Replaced::Absent));
-    assert_eq!(engine.get(key).unwrap().map(Found::into_bytes), None);
+    assert!(matches!(engine.replaced(key).unwrap(), OldRecord::Absent));
+    assert_eq!(engine.get(key).unwrap().map(FoundValue::into_bytes), None);
 }
 
 #[test]
@@ -146,7 +151,7 @@ fn changes_of_an_open_batch_create_no_mark() {
     assert!(engine.background_mut().unwrap().fetch(&need).is_none(), "the overlay knows");
     engine.put(&key, Bytes::from_static(b"newer")).unwrap();
     engine.write(engine.applied() + 1).unwrap();
-    assert!(matches!(engine.replaced(&key).unwrap(), Replaced::Record(_)));
+    assert!(matches!(engine.replaced(&key).unwrap(), OldRecord::Record(_)));
     let need = [Prefetch { key: b"elsewhere".to_vec(), only_replaced: true }];
     engine.put(b"other", Bytes::from_static(b"new")).unwrap();
     assert!(
@@ -160,7 +165,7 @@ fn a_key_whose_mark_is_evicted_by_a_new_key_is_prefetched() {
     let dir = tempfile::tempdir().unwrap();
     // Enough for 6,144 marks and for all filters.
     let options = DiskOptions { cache_bytes: 256 << 10, flush_bytes: 64 << 10 };
-    let mut engine = Attended::inline(fresh(dir.path(), options));
+    let mut engine = ThreadedEngine::inline(fresh(dir.path(), options));
     for key in 0..8_000 {
         engine.put(&plain_key(key), Bytes::from(vec![1; 100])).unwrap();
         engine.mark_plain(&plain_key(key));
@@ -193,7 +198,7 @@ fn a_key_whose_mark_is_evicted_by_a_new_key_is_prefetched() {
 fn records_that_were_never_flushed_are_absent_in_the_batch_that_deletes_them() {
     let dir = tempfile::tempdir().unwrap();
     let options = DiskOptions { flush_bytes: 16 << 20, ..SMALL };
-    let mut engine = Attended::inline(fresh(dir.path(), options));
+    let mut engine = ThreadedEngine::inline(fresh(dir.path(), options));
     engine.put(b"below", Bytes::new()).unwrap();
     engine.write(1).unwrap();
     engine.rest().unwrap();
@@ -205,7 +210,7 @@ fn records_that_were_never_flushed_are_absent_in_the_batch_that_deletes_them() {
     }
     engine.write(2).unwrap();
     keys.iter().for_each(|key| engine.delete(key).unwrap());
-    let is_absent = |key: &&Vec<u8>| matches!(engine.replaced(key).unwrap(), Replaced::Absent);
+    let is_absent = |key: &&Vec<u8>| matches!(engine.replaced(key).unwrap(), OldRecord::Absent);
     assert_eq!(keys.iter().filter(is_absent).count(), keys.len());
 }
 

@@ -3,7 +3,7 @@
 use super::*;
 use crate::work::Work;
 
-const GROUPING: Grouping = Grouping { space: 3 };
+const GROUPING: RangeGrouping = RangeGrouping { space: 3 };
 const OPTIONS: DiskOptions = DiskOptions { cache_bytes: 2 * 1024 * 1024, ..SMALL };
 
 fn key(number: u64, element: u64) -> Vec<u8> {
@@ -125,7 +125,10 @@ fn random_changes_during_loads_flushes_and_rollbacks_leave_ranges_equal_to_the_o
                     all.push((key.to_vec(), value.to_bytes()));
                     ControlFlow::Continue(())
                 });
-                (visited.map(|()| all).unwrap(), reader.get(&from).unwrap().map(Found::into_bytes))
+                (
+                    visited.map(|()| all).unwrap(),
+                    reader.get(&from).unwrap().map(FoundValue::into_bytes),
+                )
             });
             assert_eq!(found, expected, "step {step}");
         }

@@ -58,7 +58,7 @@ fn a_flush_that_found_no_space_is_repeated_though_a_view_keeps_the_tree_open() {
 fn values_that_were_overwritten_give_their_space_back() {
     let dir = tempfile::tempdir().unwrap();
     let mut engine =
-        Attended::inline(fresh(dir.path(), DiskOptions { flush_bytes: 1 << 20, ..SMALL }));
+        ThreadedEngine::inline(fresh(dir.path(), DiskOptions { flush_bytes: 1 << 20, ..SMALL }));
     for n in 0..400_u64 {
         for key in 0..4_u64 {
             let value = vec![u8::try_from(n % 251).unwrap(); 16 * 1024];
@@ -77,7 +77,7 @@ fn large_values_take_no_more_than_three_times_their_size_and_nothing_when_they_a
     const BYTES: u64 = 100_000;
     let dir = tempfile::tempdir().unwrap();
     let options = DiskOptions { flush_bytes: 4 << 20, ..SMALL };
-    let mut engine = Attended::inline(fresh(dir.path(), options));
+    let mut engine = ThreadedEngine::inline(fresh(dir.path(), options));
     for n in 0..KEYS * 6 {
         let key = if n < KEYS { n } else { n * 7_919 % KEYS };
         let value = vec![u8::try_from(n % 251).unwrap(); usize::try_from(BYTES).unwrap()];
@@ -102,7 +102,7 @@ fn on_a_disk_short_of_space_a_part_that_was_deleted_gives_its_space_back_at_once
     for value_bytes in [500, 5_000] {
         let dir = tempfile::tempdir().unwrap();
         let options = DiskOptions { flush_bytes: 1 << 20, ..SMALL };
-        let mut engine = Attended::inline(fresh(dir.path(), options));
+        let mut engine = ThreadedEngine::inline(fresh(dir.path(), options));
         let mut random = 1_u64;
         for key in 0..KEYS {
             let value = std::iter::repeat_with(|| {
@@ -131,7 +131,7 @@ fn on_a_disk_short_of_space_a_part_that_was_deleted_gives_its_space_back_at_once
 #[test]
 fn there_is_space_again_however_small_the_records_are() {
     let dir = tempfile::tempdir().unwrap();
-    let mut engine = Attended::inline(fresh(dir.path(), SMALL));
+    let mut engine = ThreadedEngine::inline(fresh(dir.path(), SMALL));
     let mut applied = 0;
     for delete in [false, true] {
         for n in 0..5_000_u32 {

@@ -65,7 +65,7 @@ fn a_state_that_is_filled_in_order_is_written_once_and_opens_at_its_index() {
         let dir = tempfile::tempdir().unwrap();
         let options = DiskOptions { cache_bytes: 16 << 20, flush_bytes: 1 << 20 };
         let (mut engine, mut seen) =
-            (Attended::inline(filling(dir.path(), options)), BTreeSet::new());
+            (ThreadedEngine::inline(filling(dir.path(), options)), BTreeSet::new());
         let keys = |batch: u32| (batch * 3000..(batch + 1) * 3000).map(|n| (2 * n).to_be_bytes());
         for batch in 0..batches {
             keys(batch).for_each(|key| engine.put_copy(&key, &[key[3]; 200]).unwrap());
@@ -92,7 +92,7 @@ fn a_state_that_is_filled_in_order_is_written_once_and_opens_at_its_index() {
 #[test]
 fn long_keys_that_the_indexes_keep_in_memory_are_counted() {
     let dir = tempfile::tempdir().unwrap();
-    let mut engine = Attended::inline(filling(dir.path(), SMALL));
+    let mut engine = ThreadedEngine::inline(filling(dir.path(), SMALL));
     (0..=255).for_each(|byte| engine.put_copy(&[byte; 5000], b"v").unwrap());
     engine.write(1).unwrap();
     engine.seal(b"").unwrap();
@@ -105,7 +105,7 @@ fn long_keys_that_the_indexes_keep_in_memory_are_counted() {
 #[test]
 fn a_reset_with_large_values_survives_a_restart() {
     let dir = tempfile::tempdir().unwrap();
-    let mut engine = Attended::inline(fresh(dir.path(), SMALL));
+    let mut engine = ThreadedEngine::inline(fresh(dir.path(), SMALL));
     fill(&mut engine);
     engine.seal(b"old").unwrap();
     engine.reset();

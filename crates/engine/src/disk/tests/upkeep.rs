@@ -33,7 +33,7 @@ fn flushes_wait_for_compaction_and_compaction_for_nobody() {
         }
     }
     assert!(waited > 0, "flushes were never held up");
-    let mut attended = Attended::inline(engine);
+    let mut attended = ThreadedEngine::inline(engine);
     compactions.into_iter().for_each(Work::run);
     attended.rest().unwrap();
     assert_eq!(attended.durable_applied(), 200);
@@ -139,7 +139,7 @@ fn lookups_and_scans_wait_for_no_change_of_the_tree() {
             let pin = base.pin();
             let mut range = pin.range(Direction::Up, (b"", b"")).unwrap();
             let mut found = Model::new();
-            while let pin::Next::Record((key, value)) = range.next(None).unwrap() {
+            while let pin::NextRecord::Record((key, value)) = range.next(None).unwrap() {
                 found.insert(key, value);
             }
             told.send(found).unwrap();

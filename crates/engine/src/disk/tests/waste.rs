@@ -16,7 +16,7 @@ fn size_of_file(path: &Path) -> u64 {
 }
 
 /// Calls [`Background::tidy`] as often as a node does in a minute.
-fn rest(engine: &mut Attended<Box<dyn Engine>>) {
+fn rest(engine: &mut ThreadedEngine<Box<dyn Engine>>) {
     for _ in 0..60 {
         engine.background_mut().unwrap().tidy(u64::MAX);
         engine.attend().unwrap();
@@ -43,7 +43,7 @@ const VALUES: [(u64, usize); 2] = [(16_000, 500), (800, 10_000)];
 fn deleted_data_is_reclaimed_without_another_write() {
     for (count, value_bytes) in VALUES {
         let dir = tempfile::tempdir().unwrap();
-        let mut engine = Attended::inline(fresh(dir.path(), OPTIONS));
+        let mut engine = ThreadedEngine::inline(fresh(dir.path(), OPTIONS));
         fill(&mut engine, count, value_bytes);
         for key in 0..count {
             engine.delete(&key.to_be_bytes()).unwrap();
@@ -59,7 +59,7 @@ fn deleted_data_is_reclaimed_without_another_write() {
 fn overwritten_data_is_reclaimed_without_another_write() {
     for (count, value_bytes) in VALUES {
         let dir = tempfile::tempdir().unwrap();
-        let mut engine = Attended::inline(fresh(dir.path(), OPTIONS));
+        let mut engine = ThreadedEngine::inline(fresh(dir.path(), OPTIONS));
         for _ in 0..3 {
             fill(&mut engine, count, value_bytes);
         }
@@ -72,7 +72,7 @@ fn overwritten_data_is_reclaimed_without_another_write() {
 #[test]
 fn a_view_keeps_its_own_files_and_no_others_and_they_go_with_it() {
     let dir = tempfile::tempdir().unwrap();
-    let mut engine = Attended::inline(fresh(dir.path(), OPTIONS));
+    let mut engine = ThreadedEngine::inline(fresh(dir.path(), OPTIONS));
     let (count, value_bytes) = (800, 10_000);
     fill(&mut engine, count, value_bytes);
     let view = engine.view();
@@ -93,7 +93,7 @@ fn a_view_keeps_its_own_files_and_no_others_and_they_go_with_it() {
 #[test]
 fn data_deleted_before_a_crash_is_reclaimed_after_it() {
     let dir = tempfile::tempdir().unwrap();
-    let mut engine = Attended::inline(fresh(dir.path(), OPTIONS));
+    let mut engine = ThreadedEngine::inline(fresh(dir.path(), OPTIONS));
     let (count, value_bytes) = (800, 10_000);
     fill(&mut engine, count, value_bytes);
     for key in 0..count {
@@ -106,7 +106,7 @@ fn data_deleted_before_a_crash_is_reclaimed_after_it() {
     drop(engine);
     assert!(bytes_below(dir.path()) > 1 << 20);
     let engine = DiskFactory::new(OPTIONS).open(dir.path()).unwrap().unwrap();
-    let mut engine = Attended::inline(engine);
+    let mut engine = ThreadedEngine::inline(engine);
     rest(&mut engine);
     let bytes = bytes_below(dir.path());
     assert!(bytes < 1 << 20, "{bytes} bytes of nothing");
@@ -115,7 +115,7 @@ fn data_deleted_before_a_crash_is_reclaimed_after_it() {
 #[test]
 fn occasional_small_writes_do_not_each_cause_a_flush() {
     let dir = tempfile::tempdir().unwrap();
-    let mut engine = Attended::inline(fresh(dir.path(), OPTIONS));
+    let mut engine = ThreadedEngine::inline(fresh(dir.path(), OPTIONS));
     fill(&mut engine, 800, 10_000);
     rest(&mut engine);
     let before = engine.stats().flushes;
@@ -130,7 +130,7 @@ fn occasional_small_writes_do_not_each_cause_a_flush() {
 #[test]
 fn all_tables_are_merged_only_where_there_is_space_for_it() {
     let dir = tempfile::tempdir().unwrap();
-    let mut engine = Attended::inline(fresh(dir.path(), OPTIONS));
+    let mut engine = ThreadedEngine::inline(fresh(dir.path(), OPTIONS));
     let (count, value_bytes) = (16_000, 500);
     fill(&mut engine, count, value_bytes);
     rest(&mut engine);

@@ -6,10 +6,10 @@ use std::ops::ControlFlow;
 
 use bytes::Bytes;
 
-use super::Open;
-use crate::engine::{Engine, EngineError, Found, Reader, Replaced, View};
+use super::OpenFn;
+use crate::engine::{Engine, EngineError, FoundValue, OldRecord, Reader, View};
 use crate::way::Direction;
-use crate::work::{Fetch, Prefetch};
+use crate::work::{FetchJob, Prefetch};
 
 /// What an engine should hold.
 pub(super) type Model = BTreeMap<Vec<u8>, Bytes>;
@@ -36,9 +36,9 @@ pub(super) fn seeds() -> Vec<u64> {
 /// Random numbers that can be repeated (splitmix64). This crate does not use `Rng` of
 /// `quorate-env`, and needs no better ones.
 #[derive(Debug)]
-pub(super) struct Dice(u64);
+pub(super) struct TestRng(u64);
 
-impl Dice {
+impl TestRng {
     pub(super) fn new(seed: u64) -> Self {
         Self(seed)
     }
@@ -148,7 +148,7 @@ fn records_of<'a>(
 struct Run {
     seed: u64,
     step: usize,
-    dice: Dice,
+    rng: TestRng,
     engine: Box<dyn Engine>,
     model: Model,
     /// Keys whose last put was marked as plain.
@@ -157,18 +157,18 @@ struct Run {
     views: Vec<(Box<dyn View>, Model)>,
     copies: Vec<(Box<dyn Engine>, Model)>,
     /// A prefetch whose result is delivered late.
-    late: Option<Fetch>,
+    late: Option<FetchJob>,
 }
 
 /// Random operations have the same effect on an engine as on a `BTreeMap`, and no effect on its
 /// views and read-only copies.
 ///
 /// A failure names its seed; `QUORATE_ENGINE_SEED=<seed> cargo test -p quorate-engine` repeats it.
-pub fn random_operations_equal_the_model(open: Open<'_>, seed: u64) {
+pub fn random_operations_equal_the_model(open: OpenFn<'_>, seed: u64) {
     let mut run = Run {
         seed,
         step: 0,
-        dice: Dice::new(seed),
+        rng: TestRng::new(seed),
         engine: open(),
         model: Model::new(),
         plain: BTreeSet::new(),
@@ -181,7 +181,7 @@ pub fn random_operations_equal_the_model(open: Open<'_>, seed: u64) {
     for step in 0..OPERATIONS {
         run.step = step;
         let deletes = if step / 1_500 % 2 == 0 { 15 } else { 60 };
-        match run.dice.below(120) {
+        match run.rng.below(120) {
             roll if roll < deletes => run.delete(),
             0..83 => run.put(),
             83 => run.delete_run(),
@@ -192,7 +192,7 @@ pub fn random_operations_equal_the_model(open: Open<'_>, seed: u64) {
             102 => run.copy(),
             103..105 => run.drop_view(),
             105 => run.drop_copy(),
-            106..109 => drop(run.engine.maintain(run.dice.index(50))),
+            106..109 => drop(run.engine.maintain(run.rng.index(50))),
             109..119 => run.read_ahead(),
             _ => run.reset_rarely(),
         }
@@ -207,13 +207,13 @@ impl Run {
     }
 
     fn put(&mut self) {
-        let (key, value) = (self.dice.key(), self.dice.value());
+        let (key, value) = (self.rng.key(), self.rng.value());
         self.put_either_way(key, value);
     }
 
     fn put_either_way(&mut self, key: Vec<u8>, value: Bytes) {
         let old = self.model.get(&key).cloned().unwrap_or_default();
-        if self.dice.below(8) == 0 {
+        if self.rng.below(8) == 0 {
             // Changes the old value into `value`, mostly at its end.
             let mut seen = None;
             let edited = self.engine.edit(&key, &mut |edited| {
@@ -225,13 +225,13 @@ impl Run {
             });
             edited.expect("edit");
             assert_eq!(seen, Some(old), "{}: edit of {key:?}", self.at());
-        } else if self.dice.below(2) == 0 {
+        } else if self.rng.below(2) == 0 {
             self.engine.put(&key, value.clone()).expect("put");
         } else {
             self.engine.put_copy(&key, &value).expect("put a copy");
         }
         self.plain.remove(&key);
-        if self.dice.below(2) == 0 {
+        if self.rng.below(2) == 0 {
             self.engine.mark_plain(&key);
             self.plain.insert(key.clone());
         }
@@ -242,15 +242,15 @@ impl Run {
     /// Checks that `replaced` is correct for `key`, although it need not return the whole record.
     fn assert_replaced(&self, key: &[u8]) {
         let is_true = match self.engine.replaced(key).expect("replaced") {
-            Replaced::Absent => !self.model.contains_key(key),
-            Replaced::Plain => self.model.contains_key(key) && self.plain.contains(key),
-            Replaced::Record(found) => self.model.get(key).is_some_and(|it| **it == *found),
+            OldRecord::Absent => !self.model.contains_key(key),
+            OldRecord::Plain => self.model.contains_key(key) && self.plain.contains(key),
+            OldRecord::Record(found) => self.model.get(key).is_some_and(|it| **it == *found),
         };
         assert!(is_true, "{}: {key:?}", self.at());
     }
 
     fn delete(&mut self) {
-        let key = self.dice.key();
+        let key = self.rng.key();
         self.engine.delete(&key).expect("delete");
         self.model.remove(&key);
         self.plain.remove(&key);
@@ -261,11 +261,11 @@ impl Run {
 
     /// Deletes a run of adjacent keys, which may omit one key and include an unrelated key.
     fn delete_run(&mut self) {
-        let (from, count) = (self.dice.key(), 1 + self.dice.index(40));
+        let (from, count) = (self.rng.key(), 1 + self.rng.index(40));
         let mut keys: Vec<_> =
             self.model.range(from..).take(count).map(|it| it.0.clone()).collect();
-        keys.insert(self.dice.index(keys.len() + 1), self.dice.key());
-        let kept = (self.dice.below(2) == 0).then(|| keys.remove(self.dice.index(keys.len())));
+        keys.insert(self.rng.index(keys.len() + 1), self.rng.key());
+        let kept = (self.rng.below(2) == 0).then(|| keys.remove(self.rng.index(keys.len())));
         let all: Vec<&[u8]> = keys.iter().map(Vec::as_slice).collect();
         self.engine.delete_all(&all).expect("delete");
         self.in_batch |= !keys.is_empty();
@@ -280,20 +280,20 @@ impl Run {
 
     /// Changes keys between a prefetch hint and their reads, which the engine must tolerate.
     fn hinted(&mut self) {
-        let keys: Vec<Vec<u8>> = (0..=self.dice.index(20)).map(|_| self.dice.key()).collect();
+        let keys: Vec<Vec<u8>> = (0..=self.rng.index(20)).map(|_| self.rng.key()).collect();
         let hinted: Vec<&[u8]> = keys.iter().map(Vec::as_slice).collect();
         self.engine.expect(&hinted);
         for key in keys {
             self.assert_replaced(&key);
-            let got = self.engine.get(&key).expect("get").map(Found::into_bytes);
+            let got = self.engine.get(&key).expect("get").map(FoundValue::into_bytes);
             assert_eq!(got.as_ref(), self.model.get(&key), "{}: {key:?}", self.at());
-            if self.dice.below(3) == 0 {
+            if self.rng.below(3) == 0 {
                 self.delete();
                 continue;
             }
-            let value = self.dice.value();
+            let value = self.rng.value();
             self.put_either_way(key.clone(), value.clone());
-            let got = self.engine.get(&key).expect("get").map(Found::into_bytes);
+            let got = self.engine.get(&key).expect("get").map(FoundValue::into_bytes);
             assert_eq!(got.as_ref(), Some(&value), "{}: {key:?}", self.at());
         }
     }
@@ -301,17 +301,16 @@ impl Run {
     /// Prefetches some keys, and delivers the result of this or an earlier prefetch.
     fn read_ahead(&mut self) {
         let need =
-            |dice: &mut Dice| Prefetch { key: dice.key(), only_replaced: dice.below(2) == 0 };
-        let needs: Vec<Prefetch> =
-            (0..=self.dice.index(20)).map(|_| need(&mut self.dice)).collect();
+            |rng: &mut TestRng| Prefetch { key: rng.key(), only_replaced: rng.below(2) == 0 };
+        let needs: Vec<Prefetch> = (0..=self.rng.index(20)).map(|_| need(&mut self.rng)).collect();
         let mut fetch = self.engine.background_mut().and_then(|it| it.fetch(&needs));
-        if self.dice.below(3) == 0 {
+        if self.rng.below(3) == 0 {
             std::mem::swap(&mut fetch, &mut self.late);
         }
-        if let Some(fetched) = fetch.map(Fetch::run)
+        if let Some(fetched) = fetch.map(FetchJob::run)
             && let Some(background) = self.engine.background_mut()
         {
-            if self.dice.below(2) == 0 {
+            if self.rng.below(2) == 0 {
                 background.admit(fetched);
             } else {
                 background.hold(fetched);
@@ -320,14 +319,14 @@ impl Run {
         for Prefetch { key, only_replaced } in needs {
             self.assert_replaced(&key);
             if !only_replaced {
-                let got = self.engine.get(&key).expect("get").map(Found::into_bytes);
+                let got = self.engine.get(&key).expect("get").map(FoundValue::into_bytes);
                 assert_eq!(got.as_ref(), self.model.get(&key), "{}: {key:?}", self.at());
             }
         }
     }
 
     fn end_batch(&mut self) {
-        let applied = self.engine.applied() + 1 + self.dice.below(3);
+        let applied = self.engine.applied() + 1 + self.rng.below(3);
         self.engine.write(applied).expect("write");
         if let Some(background) = self.engine.background_mut() {
             background.release();
@@ -337,7 +336,7 @@ impl Run {
     }
 
     fn look(&mut self) {
-        let (from, to) = (self.dice.key(), self.dice.key());
+        let (from, to) = (self.rng.key(), self.rng.key());
         self.assert_replaced(&from);
         assert_same_range(self.engine.as_ref(), &self.model, &from, &to, &|| self.at());
         let expected = self.model.get(&from).map(|value| &value[..]);
@@ -367,8 +366,8 @@ impl Run {
 
     /// Checks that a scan which stops early returns the first records.
     fn look_at_some(&mut self, from: &[u8], to: &[u8]) {
-        let count = 1 + self.dice.index(40);
-        if self.dice.below(2) == 0 {
+        let count = 1 + self.rng.index(40);
+        if self.rng.below(2) == 0 {
             // The state that this hint caches outlives the next changes.
             self.engine.expect_nth(&[(from, count - 1), (to, count), (from, 9 * count)]);
         }
@@ -397,7 +396,7 @@ impl Run {
         }
         if self.views.len() < VIEWS_MAX {
             self.views.push(match self.copies.first() {
-                Some((copy, frozen)) if self.dice.below(2) == 0 => (copy.view(), frozen.clone()),
+                Some((copy, frozen)) if self.rng.below(2) == 0 => (copy.view(), frozen.clone()),
                 _ => (self.engine.view(), self.model.clone()),
             });
         }
@@ -419,7 +418,7 @@ impl Run {
         if self.copies.is_empty() {
             return;
         }
-        let (copy, frozen) = self.copies.swap_remove(self.dice.index(self.copies.len()));
+        let (copy, frozen) = self.copies.swap_remove(self.rng.index(self.copies.len()));
         assert_same(&copy, &frozen, &|| self.at());
         assert_same(&*copy.view(), &frozen, &|| self.at());
         self.assert_resident(&*copy, &frozen);
@@ -431,7 +430,7 @@ impl Run {
             match engine.resident().get(key) {
                 Err(EngineError::Deferred(_)) => {}
                 found => {
-                    let found = found.expect("get").map(Found::into_bytes);
+                    let found = found.expect("get").map(FoundValue::into_bytes);
                     assert_eq!(found.as_ref(), model.get(key), "{}: {key:?}", self.at());
                 }
             }
@@ -442,12 +441,12 @@ impl Run {
         if self.views.is_empty() {
             return;
         }
-        let (view, frozen) = self.views.swap_remove(self.dice.index(self.views.len()));
+        let (view, frozen) = self.views.swap_remove(self.rng.index(self.views.len()));
         assert_same(view.as_ref(), &frozen, &|| self.at());
     }
 
     fn reset_rarely(&mut self) {
-        if self.dice.below(20) == 0 {
+        if self.rng.below(20) == 0 {
             self.engine.reset();
             self.model.clear();
             self.plain.clear();

@@ -4,7 +4,7 @@
 //! and revoking roles. Otherwise, etcd's `root` could gain those permissions by resetting the
 //! user's password.
 
-use quorate_api::acl::{DEFAULT_USER, Known, ROOT, User, Users};
+use quorate_api::acl::{DEFAULT_USER, ROOT, StoredUser, User, Users};
 use quorate_api::{CommandId, OwnedCall};
 
 use super::{Plan, change, check_name, record, root_is_needed, texts};
@@ -17,13 +17,13 @@ use crate::services::{internal, send_report};
 use crate::status::Status;
 use crate::wire::CallTransport;
 
-fn find<'a>(users: &'a Users, name: &str) -> Result<&'a Known, Status> {
+fn find<'a>(users: &'a Users, name: &str) -> Result<&'a StoredUser, Status> {
     let known = users.get(name.as_bytes()).filter(|known| known.name != DEFAULT_USER);
     Ok(known.ok_or(Status::USER_NOT_FOUND)?)
 }
 
 /// Like [`find`], for a change that is allowed only if the user is limited to the versioned keys.
-fn find_own<'a>(users: &'a Users, name: &str) -> Result<&'a Known, Status> {
+fn find_own<'a>(users: &'a Users, name: &str) -> Result<&'a StoredUser, Status> {
     let why = "the etcd API can't modify a user that has permissions beyond the versioned keys: \
                use ACL SETUSER or ACL DELUSER";
     let known = find(users, name)?;
@@ -34,7 +34,7 @@ fn find_own<'a>(users: &'a Users, name: &str) -> Result<&'a Known, Status> {
 }
 
 /// Returns the command that applies `change` to the user `known`.
-pub(super) fn changed(known: &Known, change: impl FnOnce(&mut User)) -> OwnedCall {
+pub(super) fn changed(known: &StoredUser, change: impl FnOnce(&mut User)) -> OwnedCall {
     put(&known.name, (&known.user, known.changed), change)
 }
 

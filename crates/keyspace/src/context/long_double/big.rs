@@ -5,9 +5,9 @@ use std::cmp::Ordering;
 
 /// A natural number: 32-bit limbs, the lowest first, without leading zeros.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Big(Vec<u32>);
+pub(super) struct BigUint(Vec<u32>);
 
-impl From<u64> for Big {
+impl From<u64> for BigUint {
     fn from(number: u64) -> Self {
         let (low, high) = split(number);
         let mut big = Self(vec![low, split(high).0]);
@@ -22,7 +22,7 @@ fn split(number: u64) -> (u32, u64) {
     (number as u32, number >> 32)
 }
 
-impl Big {
+impl BigUint {
     fn trim(&mut self) {
         while self.0.last() == Some(&0) {
             self.0.pop();

@@ -3,7 +3,7 @@
 
 use quorate_api::{Reply, stream_fields};
 use quorate_rdb::{
-    Consumer, Counters, Dump, Entry, Field, Group, Id, Pending, Piece, Rebuild, words,
+    CommandBuilder, Consumer, Dump, Entry, Field, Group, Id, PendingEntry, Piece, StreamMeta, words,
 };
 
 use crate::testing::{TestKeyspace, audit, play_on};
@@ -22,14 +22,15 @@ fn values() -> Vec<Vec<Piece>> {
     let id = |ms| Id { ms, seq: 1 };
     let entry = |ms| Entry { id: id(ms), fields: vec![b"f".into(), b"v".into()] };
     // The first entries are pending although they were trimmed from the stream.
-    let pending = (1..COUNT).map(|ms| Pending { id: id(ms), delivered_ms: ms, count: 2 }).collect();
+    let pending =
+        (1..COUNT).map(|ms| PendingEntry { id: id(ms), delivered_ms: ms, count: 2 }).collect();
     let consumer = Consumer { name: b"c".into(), seen_ms: 5, active_ms: Some(5), pending };
     let group = |name: &str, consumers| {
         Piece::Group(Group { name: name.into(), last: id(COUNT), read: Some(7), consumers })
     };
     let stream = vec![
         Piece::Entries((100..COUNT).map(entry).collect()),
-        Piece::Counters(Counters { last: id(COUNT), deleted: id(3), added: COUNT }),
+        Piece::Counters(StreamMeta { last: id(COUNT), deleted: id(3), added: COUNT }),
         group("busy", vec![consumer]),
         group("idle", Vec::new()),
     ];
@@ -58,7 +59,7 @@ fn a_value_is_the_same_whether_it_comes_whole_packed_or_in_pieces() {
         let (mut whole, mut packed) = (head("KV.RESTORE", "whole"), head("KV.LOAD", "packed"));
         words::of(&pieces, &mut |word| whole.push(word.to_vec()));
         play.run("MSET packed old cut old");
-        let mut rebuild = Rebuild::new(b"cut", Some(1_900_000_000_000));
+        let mut rebuild = CommandBuilder::new(b"cut", Some(1_900_000_000_000));
         for piece in &pieces {
             let mut all = Vec::new();
             words::of(std::slice::from_ref(piece), &mut |word| stream_fields::put(&mut all, word));

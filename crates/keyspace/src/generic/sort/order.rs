@@ -10,7 +10,7 @@ use quorate_api::limits::OUTPUT_BYTES_MAX;
 
 use super::CHUNK;
 use super::request::Request;
-use crate::context::stop::Stop;
+use crate::context::stop::EarlyExit;
 use crate::types::sorted_set;
 
 /// The value by which an element is sorted.
@@ -22,7 +22,7 @@ enum Weight {
 }
 
 impl Weight {
-    fn of(value: Reply, is_text: bool) -> Result<Self, Stop> {
+    fn of(value: Reply, is_text: bool) -> Result<Self, EarlyExit> {
         match value {
             Reply::Bulk(text) if is_text => Ok(Self::Text(Some(text))),
             Reply::Bulk(text) => {
@@ -95,7 +95,7 @@ impl Sorter {
     }
 
     /// Adds the next element, and its weight.
-    pub(super) fn add(&mut self, element: &Bytes, value: Reply) -> Result<(), Stop> {
+    pub(super) fn add(&mut self, element: &Bytes, value: Reply) -> Result<(), EarlyExit> {
         let weight = Weight::of(value, self.is_text)?;
         let row = Row { weight, element: element.clone(), nth: self.taken };
         self.taken += 1;
@@ -131,7 +131,7 @@ impl Sorter {
 }
 
 /// The error when the elements need more memory than a reply may have.
-pub(super) fn too_much() -> Stop {
+pub(super) fn too_much() -> EarlyExit {
     Reply::err(format!(
         "SORT would hold more than {OUTPUT_BYTES_MAX} bytes; ask for less at a time, with LIMIT"
     ))

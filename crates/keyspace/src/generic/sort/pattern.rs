@@ -6,7 +6,7 @@ use quorate_api::scope::check_derived_key;
 use quorate_api::{Kind, Reply};
 
 use crate::context::reading::ReadContext;
-use crate::context::stop::{Outcome, Stop};
+use crate::context::stop::{EarlyExit, Outcome};
 use crate::layout::space;
 use crate::store::hint;
 use crate::store::hint::EXPECTED_MAX;
@@ -46,8 +46,8 @@ impl<'a> Pattern<'a> {
         &self,
         on: &ReadContext<'_>,
         elements: &[Bytes],
-        take: &mut dyn FnMut(&Bytes, Reply) -> Result<(), Stop>,
-    ) -> Result<(), Stop> {
+        take: &mut dyn FnMut(&Bytes, Reply) -> Result<(), EarlyExit>,
+    ) -> Result<(), EarlyExit> {
         let Self::Key { before, behind, field } = *self else {
             let is_element = matches!(self, Self::Element);
             let value = |element: &Bytes| {

@@ -6,7 +6,7 @@ use quorate_api::{Args, Reply};
 
 use super::pattern::Pattern;
 use crate::context::number;
-use crate::context::stop::Stop;
+use crate::context::stop::EarlyExit;
 
 /// The arguments after the key.
 pub(super) struct Request<'a> {
@@ -24,7 +24,7 @@ pub(super) struct Request<'a> {
 
 impl<'a> Request<'a> {
     /// Parses the arguments; SORT_RO may not store.
-    pub(super) fn parse(args: Args<'a>, may_store: bool) -> Result<Self, Stop> {
+    pub(super) fn parse(args: Args<'a>, may_store: bool) -> Result<Self, EarlyExit> {
         let mut request = Self {
             by: None,
             is_unsorted: false,

@@ -4,7 +4,7 @@
 use quorate_api::{OwnedArgs, command};
 
 use super::*;
-use crate::testing::{Dice, TestKeyspace, audit, play, show, words};
+use crate::testing::{TestKeyspace, TestRng, audit, play, show, words};
 
 const WRONG_TYPE: &str = "(WrongType) Operation against a key holding the wrong kind of value";
 
@@ -157,26 +157,26 @@ fn sort_holds_no_more_memory_than_the_reply_limit() {
 fn small_and_large_collections_are_sorted_as_a_model_says() {
     for seed in 0..6 {
         println!("seed {seed}");
-        let (mut play, mut dice) = (TestKeyspace::default(), Dice(seed));
+        let (mut play, mut rng) = (TestKeyspace::default(), TestRng(seed));
         let count = if seed % 2 == 0 { 40 } else { 300 };
         // Each number occurs once, so that sets have as many elements as lists.
         let mut all: Vec<i64> = (0..count).collect();
         for at in 1..all.len() {
-            all.swap(at, usize::try_from(dice.below(at as u64 + 1)).unwrap());
+            all.swap(at, usize::try_from(rng.below(at as u64 + 1)).unwrap());
         }
         let weight = |number: i64| number * 7919 % 31;
         for number in &all {
             play.run(&format!("RPUSH l {number}"));
             play.run(&format!("SADD s {number}"));
-            play.run(&format!("ZADD z {} {number}", dice.below(99)));
+            play.run(&format!("ZADD z {} {number}", rng.below(99)));
             if weight(*number) > 0 {
                 play.run(&format!("SET w{number} {}", weight(*number)));
             }
         }
         for _ in 0..60 {
-            let (key, order) = (dice.pick(&["l", "s", "z"]), dice.pick(&["", " DESC"]));
-            let by = dice.pick(&["", " BY w*", " ALPHA"]);
-            let (skipped, taken) = (dice.below(50), dice.below(count.unsigned_abs() + 9));
+            let (key, order) = (rng.pick(&["l", "s", "z"]), rng.pick(&["", " DESC"]));
+            let by = rng.pick(&["", " BY w*", " ALPHA"]);
+            let (skipped, taken) = (rng.below(50), rng.below(count.unsigned_abs() + 9));
             let mut model = all.clone();
             match by {
                 "" => model.sort_unstable(),

@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::*;
-use crate::testing::Dice;
+use crate::testing::TestRng;
 
 const DBS: u8 = 3;
 const KEYS: u64 = 12;
@@ -182,7 +182,7 @@ enum RecordedEntry {
     Housekeep(usize, usize),
 }
 
-type Entry = (Moment, Vec<RecordedEntry>);
+type Entry = (EntryStamp, Vec<RecordedEntry>);
 
 fn repeat(keyspace: &mut Keyspace, entries: &[Entry]) {
     for (moment, deeds) in entries {
@@ -207,11 +207,11 @@ fn do_deed(keyspace: &mut Keyspace, deed: &RecordedEntry) -> String {
     }
 }
 
-fn random_line(dice: &mut Dice) -> String {
-    let key = |dice: &mut Dice| format!("k{}", dice.below(KEYS));
-    let (one, two) = (key(dice), key(dice));
-    let ms = dice.below(60) + 1;
-    match dice.below(100) {
+fn random_line(rng: &mut TestRng) -> String {
+    let key = |rng: &mut TestRng| format!("k{}", rng.below(KEYS));
+    let (one, two) = (key(rng), key(rng));
+    let ms = rng.below(60) + 1;
+    match rng.below(100) {
         0..20 => format!("SET {one} v{ms}"),
         20..35 => format!("SET {one} v{ms} PX {ms}"),
         35..40 => format!("SET {one} w KEEPTTL"),
@@ -221,16 +221,16 @@ fn random_line(dice: &mut Dice) -> String {
         62..70 => format!("PEXPIRE {one} {}", ms.cast_signed() - 10),
         70..74 => format!("PERSIST {one}"),
         74..80 => format!("RENAME {one} {two}"),
-        80..86 => format!("MOVE {one} {}", dice.below(u64::from(DBS))),
+        80..86 => format!("MOVE {one} {}", rng.below(u64::from(DBS))),
         86..92 => format!("GET {one}"),
         92..96 => format!("PTTL {one}"),
         96..98 => "FLUSHDB".to_owned(),
-        _ => format!("SWAPDB {} {}", dice.below(u64::from(DBS)), dice.below(u64::from(DBS))),
+        _ => format!("SWAPDB {} {}", rng.below(u64::from(DBS)), rng.below(u64::from(DBS))),
     }
 }
 
 /// A watch, and the model's state when it was set.
-struct Watched {
+struct ModelWatch {
     db: u8,
     key: String,
     revision: u64,
@@ -240,7 +240,7 @@ struct Watched {
     whole: u64,
 }
 
-impl Watched {
+impl ModelWatch {
     fn take(play: &mut TestKeyspace, model: &Model, db: u8, key: String) -> Self {
         play.db = db;
         let Reply::Array(parts) = play.run(&format!("REVISIONS {key}")) else { panic!("no list") };
@@ -296,25 +296,25 @@ fn random_commands_agree_with_the_model_and_repeat_on_other_replicas() {
 }
 
 fn one_run(seed: u64) {
-    let mut dice = Dice(seed);
+    let mut rng = TestRng(seed);
     let mut play = TestKeyspace::default();
     let mut model = Model { now_ms: play.now_ms, ..Model::default() };
     let mut entries: Vec<Entry> = Vec::new();
-    let mut watches: Vec<Watched> = Vec::new();
+    let mut watches: Vec<ModelWatch> = Vec::new();
     let mut half: Option<(Vec<u8>, usize)> = None;
     for step in 0..STEPS {
-        play.now_ms += dice.below(8);
+        play.now_ms += rng.below(8);
         model.now_ms = play.now_ms;
         let index = play.keyspace.applied() + 1;
-        let moment = Moment { index, timestamp_ms: play.now_ms, seed: dice.roll() };
+        let moment = EntryStamp { index, timestamp_ms: play.now_ms, seed: rng.roll() };
         let mut deeds = Vec::new();
         play.keyspace.begin(moment);
-        for _ in 0..=dice.below(3) {
-            let deed = if dice.below(12) == 0 {
-                RecordedEntry::Housekeep(dice.pick(&[0, 1, 5]), dice.pick(&[0, 1, 5]))
+        for _ in 0..=rng.below(3) {
+            let deed = if rng.below(12) == 0 {
+                RecordedEntry::Housekeep(rng.pick(&[0, 1, 5]), rng.pick(&[0, 1, 5]))
             } else {
-                let db = u8::try_from(dice.below(u64::from(DBS))).unwrap();
-                RecordedEntry::Command(db, random_line(&mut dice))
+                let db = u8::try_from(rng.below(u64::from(DBS))).unwrap();
+                RecordedEntry::Command(db, random_line(&mut rng))
             };
             let reply = do_deed(&mut play.keyspace, &deed);
             if let RecordedEntry::Command(db, line) = &deed {
@@ -330,10 +330,10 @@ fn one_run(seed: u64) {
         for watch in &watches {
             watch.check(&mut copy, &model);
         }
-        if dice.below(4) == 0 {
-            let db = u8::try_from(dice.below(u64::from(DBS))).unwrap();
-            let key = format!("k{}", dice.below(KEYS));
-            watches.push(Watched::take(&mut copy_of(&play), &model, db, key));
+        if rng.below(4) == 0 {
+            let db = u8::try_from(rng.below(u64::from(DBS))).unwrap();
+            let key = format!("k{}", rng.below(KEYS));
+            watches.push(ModelWatch::take(&mut copy_of(&play), &model, db, key));
             if watches.len() > 6 {
                 watches.remove(0);
             }

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use super::*;
-use crate::testing::{Dice, play};
+use crate::testing::{TestRng, play};
 
 /// One call: returns the next cursor and the keys.
 fn page(play: &mut TestKeyspace, line: &str) -> (String, Vec<String>) {
@@ -75,16 +75,16 @@ fn a_cursor_remains_valid_on_a_node_restored_from_a_snapshot() {
 fn keys_that_exist_throughout_a_scan_are_returned_once() {
     for seed in 0..20 {
         println!("seed {seed}");
-        let mut dice = Dice(seed);
+        let mut rng = TestRng(seed);
         let mut play = TestKeyspace::default();
-        let tag = dice.pick(&["", "{tag}"]);
+        let tag = rng.pick(&["", "{tag}"]);
         for number in 0..60 {
             play.run(&format!("SET {tag}stays:{number} v"));
         }
         let mut seen: BTreeMap<String, u32> = BTreeMap::new();
         let mut cursor = "0".to_owned();
         loop {
-            let count = dice.below(12) + 1;
+            let count = rng.below(12) + 1;
             let (next, keys) = page(&mut play, &format!("SCAN {cursor} COUNT {count}"));
             for key in keys {
                 *seen.entry(key).or_default() += 1;
@@ -93,9 +93,9 @@ fn keys_that_exist_throughout_a_scan_are_returned_once() {
                 break;
             }
             cursor = next;
-            for _ in 0..dice.below(20) {
-                let number = dice.below(200);
-                let line = match dice.below(4) {
+            for _ in 0..rng.below(20) {
+                let number = rng.below(200);
+                let line = match rng.below(4) {
                     0 => format!("DEL {tag}other:{number}"),
                     1 => format!("SET {tag}stays:{} w", number % 60),
                     2 => format!("SET {tag}other:{number} v PX {}", number + 1),
@@ -200,7 +200,7 @@ fn cursors_are_below_two_to_the_53_after_the_upgrade_and_older_ones_stay_valid()
         let found = scan_all(|cursor, call| {
             if call == 20 {
                 let index = play.keyspace.applied() + 1;
-                play.keyspace.begin(Moment { index, timestamp_ms: 0, seed: 0 });
+                play.keyspace.begin(EntryStamp { index, timestamp_ms: 0, seed: 0 });
                 play.keyspace.system_put(crate::CLUSTER_FORMAT, vec![2].into()).unwrap();
                 play.keyspace.finish().unwrap();
             }

@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 
 use quorate_api::limits::VALUE_BYTES_MAX;
 use quorate_api::{CommandId as Id, OwnedArgs, command};
-use quorate_engine::Deferral;
+use quorate_engine::DeferReason;
 
 use crate::layout::codec::put_slice;
 
@@ -16,7 +16,7 @@ const PIECE_BYTES: usize = 256 * 1024;
 /// object before the first piece is sent.
 const PLAN_BYTES_MAX: usize = 512 * 1024 * 1024;
 
-pub(super) struct Cutter {
+pub(super) struct PieceSplitter {
     object: String,
     bytes_max: usize,
     pieces: VecDeque<OwnedArgs>,
@@ -25,7 +25,7 @@ pub(super) struct Cutter {
     open: (Vec<u8>, usize),
 }
 
-impl Cutter {
+impl PieceSplitter {
     /// A cutter for `object`, whose pieces may take `bytes_max` of memory together.
     pub(super) fn new(object: u64, bytes_max: usize) -> Self {
         let (object, pieces) = (object.to_string(), VecDeque::new());
@@ -44,12 +44,12 @@ impl Cutter {
     }
 
     /// The reason to stop, if the records added so far exceed a size limit.
-    pub(super) fn overflow(&self) -> Option<Deferral> {
+    pub(super) fn overflow(&self) -> Option<DeferReason> {
         let (open, all) = (self.open.0.len(), self.closed_bytes + self.open.0.len());
         if all > self.bytes_max {
-            return Some(Deferral::OverMemory);
+            return Some(DeferReason::OverMemory);
         }
-        (open > VALUE_BYTES_MAX || all > PLAN_BYTES_MAX).then_some(Deferral::Cancelled)
+        (open > VALUE_BYTES_MAX || all > PLAN_BYTES_MAX).then_some(DeferReason::Cancelled)
     }
 
     /// All pieces, in order.

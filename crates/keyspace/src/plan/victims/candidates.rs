@@ -35,11 +35,11 @@ const NAMES_BYTES_MAX: usize = 16 << 20;
 const HASHES: u64 = 1 << HASH_BITS;
 
 /// Keys with their databases.
-pub(super) type Drawn = Vec<(u8, Vec<u8>)>;
+pub(super) type SampledKeys = Vec<(u8, Vec<u8>)>;
 
 /// A fraction: `count` out of `of` keys.
 #[derive(Clone, Copy)]
-pub(super) struct Share {
+pub(super) struct Fraction {
     pub(super) count: u64,
     pub(super) of: u64,
 }
@@ -61,12 +61,12 @@ impl<'a, 'r> Candidates<'a, 'r> {
     }
 
     /// The keys in random order, so that any prefix of the list is a fair sample, too.
-    pub(super) fn into_drawn(self) -> Drawn {
+    pub(super) fn into_drawn(self) -> SampledKeys {
         self.keys.into_sorted_vec().into_iter().map(|(_, db, key)| (db, key)).collect()
     }
 
     /// Draws this share of all cache keys.
-    pub(super) fn draw_any(&mut self, share: Share) -> Result<(), EngineError> {
+    pub(super) fn draw_any(&mut self, share: Fraction) -> Result<(), EngineError> {
         let databases = self.on.databases;
         for (db, row) in databases.rows() {
             let cached = databases.cache_tally(db).keys;
@@ -91,7 +91,7 @@ impl<'a, 'r> Candidates<'a, 'r> {
         Ok(())
     }
 
-    fn draw_by_ranges(&mut self, db: u8, share: Share) -> Result<(), EngineError> {
+    fn draw_by_ranges(&mut self, db: u8, share: Fraction) -> Result<(), EngineError> {
         let databases = self.on.databases;
         for range in databases.caches.ranges(db).iter().filter(|range| range.value.is_some()) {
             let (from, to) = space::meta_range(databases.row(db).physical, range.start, range.end);
@@ -102,7 +102,7 @@ impl<'a, 'r> Candidates<'a, 'r> {
 
     /// Draws this share of the cache keys with a time to live. If it is cheaper, it draws the same
     /// share of all cache keys instead, so the caller must filter out those without a time to live.
-    pub(super) fn draw_volatile(&mut self, share: Share) -> Result<(), EngineError> {
+    pub(super) fn draw_volatile(&mut self, share: Fraction) -> Result<(), EngineError> {
         let on = self.on;
         let keys: u64 = on.databases.rows().map(|(db, _)| on.databases.cache_tally(db).keys).sum();
         let expiring: u64 = on.databases.rows().map(|(_, row)| row.expiring).sum();
@@ -121,7 +121,7 @@ impl<'a, 'r> Candidates<'a, 'r> {
         &mut self,
         from: &KeyBuf,
         to: &[u8],
-        Share { count, of }: Share,
+        Fraction { count, of }: Fraction,
         key_of: impl Fn(&[u8]) -> Result<Option<(u8, &[u8])>, EngineError>,
     ) -> Result<(), EngineError> {
         // On a number line, each record covers `count` points, and one point in every `of` is
@@ -141,7 +141,7 @@ impl<'a, 'r> Candidates<'a, 'r> {
     }
 
     /// Draws the keys in this share of each slot's hashes, which are random whatever the names are.
-    pub(super) fn draw_by_slots(&mut self, db: u8, share: Share) -> Result<(), EngineError> {
+    pub(super) fn draw_by_slots(&mut self, db: u8, share: Fraction) -> Result<(), EngineError> {
         let physical = self.on.databases.row(db).physical;
         let width = u128::from(HASHES) * u128::from(share.count) / u128::from(share.of);
         for first in (0..u64::from(SLOTS)).map(|slot| slot << HASH_BITS) {
@@ -185,8 +185,8 @@ impl<'a, 'r> Candidates<'a, 'r> {
 }
 
 /// The `count` cache keys that expire next, or fewer if many other keys expire before them.
-pub(super) fn next_to_expire(on: &ReadContext<'_>, count: u64) -> Result<Drawn, EngineError> {
-    let (index, mut keys, mut bytes) = (KeyBuf::new(space::EXPIRY), Drawn::new(), 0);
+pub(super) fn next_to_expire(on: &ReadContext<'_>, count: u64) -> Result<SampledKeys, EngineError> {
+    let (index, mut keys, mut bytes) = (KeyBuf::new(space::EXPIRY), SampledKeys::new(), 0);
     let mut skips_left = SKIPS_MIN.max(count * SEARCH_RECORDS);
     visit(on, index.as_slice(), &index.end(), |record| {
         match of_expiry(on, record)? {

@@ -6,9 +6,9 @@ use quorate_engine::EngineError;
 
 use super::{SAMPLES_MIN, Sample};
 use crate::generic::memory;
-use crate::keyspace::frozen::Frozen;
+use crate::keyspace::frozen::FrozenView;
 use crate::store::chance::SplitMix;
-use crate::store::usage::{KeyHash, Usage};
+use crate::store::usage::{AccessTable, KeyHash};
 
 /// The number of coldness classes. Class 0 is the warmest. Two classes correspond to a factor of
 /// two in idle time or remaining TTL, or to one step of the LFU counter.
@@ -17,7 +17,7 @@ const COLDEST: usize = COLDNESS_CLASSES - 1;
 /// Shorter times are not distinguished, because members report reads with about this delay.
 const RESOLUTION_MS: u128 = 256;
 
-impl Frozen {
+impl FrozenView {
     /// Estimates the bytes of evictable keys in each coldness class, from a random sample. Under
     /// the random and LRM policies, all keys are in class 0.
     ///
@@ -73,7 +73,7 @@ impl Frozen {
 
 /// A key without a recorded access counts as created with the usage table. Otherwise a replica
 /// that has just loaded its data would look colder than every other shard.
-fn class_of_usage(usage: &Usage, key: KeyHash) -> usize {
+fn class_of_usage(usage: &AccessTable, key: KeyHash) -> usize {
     match usage.idle_time(key) {
         Some(idle) => class_of_time(idle.as_millis()),
         None => COLDEST.saturating_sub(2 * usize::from(usage.presumed_frequency(key))),
@@ -100,7 +100,7 @@ mod tests {
     #[test]
     fn a_key_without_a_recorded_access_is_as_old_as_the_usage_table() {
         let [known, unknown] = [b"a", b"b"].map(|key| KeyHash::of(0, key));
-        for usage in [false, true].map(Usage::new) {
+        for usage in [false, true].map(AccessTable::new) {
             usage.begin(known);
             usage.advance(Duration::from_secs(4));
             assert_eq!(class_of_usage(&usage, unknown), class_of_usage(&usage, known));

@@ -4,14 +4,14 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use quorate_engine::testing::Attended;
+use quorate_engine::testing::ThreadedEngine;
 use quorate_engine::{DiskFactory, DiskOptions, EngineFactory as _};
 use tempfile::TempDir;
 
-use super::candidates::{Candidates, Share};
+use super::candidates::{Candidates, Fraction};
 use crate::keyspace::Keyspace;
 use crate::layout::system_space::CLUSTER_FORMAT;
-use crate::testing::{Dice, START_MS, TestKeyspace, words};
+use crate::testing::{START_MS, TestKeyspace, TestRng, words};
 
 /// The number of evictable keys. They are evaluated in groups, by their deadlines or their names.
 const KEYS: u64 = 1000;
@@ -20,21 +20,21 @@ const MINUTE_MS: u64 = 60_000;
 const DAY_MS: u64 = 24 * 60 * MINUTE_MS;
 
 /// The time to live of the key with this number.
-type Deadlines = fn(u64, &mut Dice) -> u64;
+type TtlFn = fn(u64, &mut TestRng) -> u64;
 
-const DEADLINES: [(&str, Deadlines); 5] = [
-    ("even", |n, dice| MINUTE_MS * (n + 1) + dice.below(MINUTE_MS)),
+const DEADLINES: [(&str, TtlFn); 5] = [
+    ("even", |n, rng| MINUTE_MS * (n + 1) + rng.below(MINUTE_MS)),
     ("minutes and a day", |n, _| n + if n < KEYS / 5 { 10 * MINUTE_MS } else { DAY_MS }),
     ("all at midnight", |_, _| DAY_MS),
     ("one in a century", |n, _| if n == KEYS - 1 { 36_500 * DAY_MS } else { MINUTE_MS + n }),
-    ("ever further apart", |n, dice| (MINUTE_MS << (n / 50)) + dice.below(1000)),
+    ("ever further apart", |n, rng| (MINUTE_MS << (n / 50)) + rng.below(1000)),
 ];
 
-fn dice() -> Dice {
+fn rng() -> TestRng {
     let given = std::env::var("QUORATE_TEST_SEED").ok().map(|seed| seed.parse().unwrap());
     let seed = given.unwrap_or(1);
     println!("QUORATE_TEST_SEED={seed} cargo test -p quorate-keyspace fairness");
-    Dice(seed)
+    TestRng(seed)
 }
 
 /// A keyspace in memory, and one whose records are mostly on the disk.
@@ -43,7 +43,7 @@ fn on_both_engines() -> [(TestKeyspace, Option<TempDir>); 2] {
     let options = DiskOptions { cache_bytes: 256 * 1024, flush_bytes: 64 * 1024 };
     let mut disk = DiskFactory::new(options).fresh(dir.path()).unwrap();
     disk.seal(b"").unwrap();
-    let keyspace = Keyspace::open(Box::new(Attended::inline(disk))).unwrap();
+    let keyspace = Keyspace::open(Box::new(ThreadedEngine::inline(disk))).unwrap();
     let mut on_disk = TestKeyspace { keyspace, ..TestKeyspace::default() };
     on_disk.entry(|keyspace| keyspace.system_put(CLUSTER_FORMAT, vec![3].into()).unwrap());
     [(TestKeyspace::in_format(3), None), (on_disk, Some(dir))]
@@ -59,10 +59,10 @@ fn number_of(key: &[u8]) -> u64 {
 }
 
 /// Chooses about 50 victims `rounds` times from the same state, and returns their numbers.
-fn victims(play: &TestKeyspace, rounds: u32, dice: &mut Dice) -> Vec<u64> {
+fn victims(play: &TestKeyspace, rounds: u32, rng: &mut TestRng) -> Vec<u64> {
     let keys: u64 = play.keyspace.databases().iter().map(|row| row.keys).sum();
     let frozen = play.keyspace.freeze();
-    let round = |_| frozen.victims(50 * 150, keys * 150, dice.roll()).unwrap().keys;
+    let round = |_| frozen.victims(50 * 150, keys * 150, rng.roll()).unwrap().keys;
     (0..rounds).flat_map(round).map(|(_, key)| number_of(&key)).collect()
 }
 
@@ -78,7 +78,7 @@ fn assert_even(numbers: &[u64], case: &str) {
 
 #[test]
 fn every_key_with_a_time_to_live_has_the_same_chance_whatever_the_deadlines() {
-    let dice = &mut dice();
+    let rng = &mut rng();
     for (mut play, _dir) in on_both_engines() {
         for batch in 0..5 {
             let pairs: Vec<_> = (0..KEYS).map(|n| format!("kept{batch}:{n} v")).collect();
@@ -86,10 +86,10 @@ fn every_key_with_a_time_to_live_has_the_same_chance_whatever_the_deadlines() {
         }
         for (name, deadlines) in DEADLINES {
             for n in 0..KEYS {
-                play.say(&format!("SET k:{n} v PXAT {}", START_MS + deadlines(n, dice)));
+                play.say(&format!("SET k:{n} v PXAT {}", START_MS + deadlines(n, rng)));
             }
             set_policy(&mut play, "volatile-random");
-            assert_even(&victims(&play, 60, dice), name);
+            assert_even(&victims(&play, 60, rng), name);
 
             // Use the fifth of the keys that expires first. With a fair sample, none of them is
             // evicted.
@@ -104,7 +104,7 @@ fn every_key_with_a_time_to_live_has_the_same_chance_whatever_the_deadlines() {
                     // Within an entry, a read may wait for the disk.
                     play.apply(&words(&usage.replace('#', &format!("k:{n}"))));
                 }
-                let victims = victims(&play, 10, dice);
+                let victims = victims(&play, 10, rng);
                 let hot = victims.iter().filter(|number| **number < KEYS / 5).count();
                 assert!(victims.len() > 300 && hot == 0, "{name}, {policy}: {hot} hot keys");
             }
@@ -123,7 +123,7 @@ fn skewed_name(n: u64) -> String {
 
 #[test]
 fn every_key_has_the_same_chance_whatever_its_hash_tag_and_its_database() {
-    let dice = &mut dice();
+    let rng = &mut rng();
     for (mut play, _dir) in on_both_engines() {
         set_policy(&mut play, "allkeys-random");
         for n in 0..KEYS {
@@ -131,21 +131,21 @@ fn every_key_has_the_same_chance_whatever_its_hash_tag_and_its_database() {
             play.db = if n < KEYS - KEYS / GROUPS { 0 } else { u8::try_from(1 + n % 15).unwrap() };
             play.say(&format!("SET {} v", skewed_name(n)));
         }
-        assert_even(&victims(&play, 60, dice), "skewed");
+        assert_even(&victims(&play, 60, rng), "skewed");
     }
 }
 
 /// Calls `draw_by_slots` directly, because only very large databases would take that path.
 #[test]
 fn every_key_has_the_same_chance_if_each_slot_is_searched() {
-    let dice = &mut dice();
+    let rng = &mut rng();
     for (mut play, _dir) in on_both_engines() {
         (0..KEYS).for_each(|n| drop(play.say(&format!("SET {} v", skewed_name(n)))));
         let frozen = play.keyspace.freeze();
         let round = |_| {
             let drawn = frozen.look(0, |on| {
-                let mut candidates = Candidates::new(on, dice.roll());
-                candidates.draw_by_slots(0, Share { count: 1, of: 2 })?;
+                let mut candidates = Candidates::new(on, rng.roll());
+                candidates.draw_by_slots(0, Fraction { count: 1, of: 2 })?;
                 Ok(candidates.into_drawn())
             });
             drawn.unwrap()

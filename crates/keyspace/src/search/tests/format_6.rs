@@ -4,9 +4,9 @@ use bytes::Bytes;
 use quorate_api::search::{no_such_index, timed_out};
 use quorate_api::{OwnedArgs, Reply, command};
 
-use super::{Indexing, finish_indexing, random_write, restart, with};
+use super::{IndexingLimits, finish_indexing, random_write, restart, with};
 use crate::layout::{space, system_space};
-use crate::testing::{Dice, TestKeyspace, audit, records, words};
+use crate::testing::{TestKeyspace, TestRng, audit, records, words};
 use crate::{Budget, Read};
 
 const VECTOR: &str = "VECTOR FLAT 6 TYPE FLOAT32 DIM 1 DISTANCE_METRIC L2";
@@ -33,24 +33,22 @@ fn upgrade(play: &mut TestKeyspace) {
     play.entry(|keyspace| keyspace.system_put(system_space::CLUSTER_FORMAT, format).unwrap());
 }
 
-fn random_text_write(dice: &mut Dice) -> String {
-    let key = dice.pick(&["a:", "a:1", "a:2", "b:1", "b:2", "b:3"]);
-    let text = [(); 3].map(|()| dice.pick(WORDS)).join(".");
-    let (tag, first, second) = (dice.pick(&["é", "É", "ü"]), dice.below(4), dice.below(4));
-    match dice.below(40) {
+fn random_text_write(rng: &mut TestRng) -> String {
+    let key = rng.pick(&["a:", "a:1", "a:2", "b:1", "b:2", "b:3"]);
+    let text = [(); 3].map(|()| rng.pick(WORDS)).join(".");
+    let (tag, first, second) = (rng.pick(&["é", "É", "ü"]), rng.below(4), rng.below(4));
+    match rng.below(40) {
         0..=7 => format!("HSET {key} t {text} g {tag} n {first}"),
-        8..=11 => format!("HSET {key} v {}", dice.pick(VECTORS)),
+        8..=11 => format!("HSET {key} v {}", rng.pick(VECTORS)),
         12..=17 => format!(r#"JSON.SET {key} $ ["{tag}",[{first},{second}],"{text}",[1{first}]]"#),
-        18 => format!("HPEXPIRE {key} 5 FIELDS 1 {}", dice.pick(&["t", "v"])),
-        19 => format!("HSET {key} t {}", "tea.".repeat(dice.pick(&[1, 1, 1, 4100]))),
+        18 => format!("HPEXPIRE {key} 5 FIELDS 1 {}", rng.pick(&["t", "v"])),
+        19 => format!("HSET {key} t {}", "tea.".repeat(rng.pick(&[1, 1, 1, 4100]))),
         20..=22 => format!("FT.CREATE h PREFIX 2 a: b: SCHEMA g TAG n NUMERIC t TEXT v {VECTOR}"),
         23..=25 => format!(
             "FT.CREATE j ON JSON SCHEMA $[0] AS g TAG $[1] AS n NUMERIC SORTABLE NOINDEX \
              $[2] AS t TEXT $[3] AS v {VECTOR}"
         ),
-        _ => {
-            Some(random_write(dice)).filter(|it| !it.contains("SCHEMA")).unwrap_or("DBSIZE".into())
-        }
+        _ => Some(random_write(rng)).filter(|it| !it.contains("SCHEMA")).unwrap_or("DBSIZE".into()),
     }
 }
 
@@ -59,13 +57,13 @@ fn random_text_write(dice: &mut Dice) -> String {
 fn results_order_and_scores_equal_those_of_a_scan_before_during_and_after_the_upgrade() {
     let seed = std::env::var("QUORATE_TEST_SEED").map_or(1, |seed| seed.parse().unwrap());
     println!("QUORATE_TEST_SEED={seed}");
-    let mut dice = Dice(seed);
+    let mut rng = TestRng(seed);
     let (mut nonempty, mut while_upgrading) = (0, 0);
     for _ in 0..12 {
         let [mut play, mut oracle] = [with(&[]), with(&[])];
         for step in 0..200 {
-            let write = random_text_write(&mut dice);
-            let removes_expired = dice.below(10) == 0;
+            let write = random_text_write(&mut rng);
+            let removes_expired = rng.below(10) == 0;
             for side in [&mut play, &mut oracle] {
                 side.now_ms += 1;
                 side.run(&write);
@@ -74,17 +72,17 @@ fn results_order_and_scores_equal_those_of_a_scan_before_during_and_after_the_up
                     upgrade(side);
                 }
             }
-            let limits = Indexing {
-                records_max: dice.pick(&[0, 1, 10, 100]),
-                is_full: dice.below(30) == 0,
+            let limits = IndexingLimits {
+                records_max: rng.pick(&[0, 1, 10, 100]),
+                is_full: rng.below(30) == 0,
                 pauses_upgrades: step < 80,
             };
             play.entry(|keyspace| keyspace.update_indexes(limits).unwrap());
-            if dice.below(40) == 0 {
+            if rng.below(40) == 0 {
                 restart(&mut play);
             }
             for index in ["h", "j"] {
-                let search = format!("FT.SEARCH {index} {} DIALECT 2", dice.pick(SEARCHES));
+                let search = format!("FT.SEARCH {index} {} DIALECT 2", rng.pick(SEARCHES));
                 let found = play.run(&search);
                 assert_eq!(found, oracle.run(&search), "{search}");
                 nonempty += usize::from(matches!(found, Reply::Array(items) if items.len() > 1));
@@ -155,21 +153,21 @@ fn a_search_notices_its_timeout_while_it_reads_postings() {
 #[test]
 fn a_paused_upgrade_adds_no_records_and_searches_use_the_old_postings() {
     let mut play = with_documents(200);
-    let paused = Indexing { records_max: 500, is_full: false, pauses_upgrades: true };
+    let paused = IndexingLimits { records_max: 500, is_full: false, pauses_upgrades: true };
     assert!(!play.keyspace.has_index_work(paused));
     assert!(play.say("FT.INFO h").contains("upgrading 1"));
     let count = |play: &TestKeyspace| records(play.keyspace.engine(), &[space::SUB]).len();
     let before = count(&play);
     play.run("HSET 0100 n -1 t other.words");
     for is_full in [true, false] {
-        let limits = Indexing { is_full, ..paused };
+        let limits = IndexingLimits { is_full, ..paused };
         while play.keyspace.has_index_work(limits) {
             play.entry(|keyspace| keyspace.update_indexes(limits).unwrap());
         }
     }
     assert_eq!(count(&play), before);
 
-    let started = Indexing { pauses_upgrades: false, ..paused };
+    let started = IndexingLimits { pauses_upgrades: false, ..paused };
     play.entry(|keyspace| keyspace.update_indexes(started).unwrap());
     assert!(play.keyspace.has_index_work(started) && !play.keyspace.has_index_work(paused));
     let info = play.say("FT.INFO h");

@@ -7,8 +7,8 @@ use quorate_api::shards::Slots;
 use quorate_engine::{DiskFactory, DiskOptions, Engine, EngineFactory as _};
 
 use super::*;
-use crate::search::Indexing;
-use crate::snapshot::{Restore, Sieve, Sifted};
+use crate::search::IndexingLimits;
+use crate::snapshot::{Restore, StreamPart, StreamSplitter};
 use crate::testing::{TestKeyspace, audit, engine, records};
 
 /// The first entry of a merge.
@@ -50,22 +50,22 @@ fn merge_into(
     engine: Box<dyn Engine>,
     groups: &[TestKeyspace; 3],
     keys: [KeySet; 3],
-) -> Result<(TestKeyspace, Omitted), EngineError> {
+) -> Result<(TestKeyspace, OmittedData), EngineError> {
     let mut engine = Some(engine);
     let mut merge: Option<Merge> = None;
     for (group, keys) in groups.iter().zip(keys) {
         let mut system = None;
         let mut rest = Vec::new();
-        let mut take = |sifted: Sifted<'_>| {
-            match sifted {
-                Sifted::System(keyspace) => system = Some(*keyspace),
-                Sifted::Record(key, value) => rest.push((key.to_vec(), value.to_vec())),
+        let mut take = |stream_part: StreamPart<'_>| {
+            match stream_part {
+                StreamPart::System(keyspace) => system = Some(*keyspace),
+                StreamPart::Record(key, value) => rest.push((key.to_vec(), value.to_vec())),
             }
             Ok(())
         };
-        let mut sieve = Sieve::default();
-        sieve.feed(&group.snapshot(), &mut take).unwrap();
-        sieve.finish(&mut take).unwrap();
+        let mut stream_splitter = StreamSplitter::default();
+        stream_splitter.feed(&group.snapshot(), &mut take).unwrap();
+        stream_splitter.finish(&mut take).unwrap();
         let system = TestKeyspace { keyspace: system.unwrap(), ..TestKeyspace::default() };
         match engine.take() {
             Some(engine) => merge = Some(Merge::begin(copy_of(&system, engine).keyspace, INDEX)?),
@@ -80,7 +80,7 @@ fn merge_into(
     Ok((TestKeyspace { keyspace, now_ms, db: 0 }, omitted))
 }
 
-fn merged(groups: &[TestKeyspace; 3]) -> (TestKeyspace, Omitted) {
+fn merged(groups: &[TestKeyspace; 3]) -> (TestKeyspace, OmittedData) {
     merge_into(engine(), groups, key_sets()).unwrap()
 }
 
@@ -168,7 +168,7 @@ fn merged_shards_equal_an_unsplit_keyspace_although_their_object_ids_collide() {
         let (merged, omitted) = merge_into(engine, &groups, key_sets()).unwrap();
         // A disk engine defers reads to a node, so the commands run on a snapshot of the result.
         let mut merged = copy_of(&merged, self::engine());
-        assert_eq!(omitted, Omitted::default());
+        assert_eq!(omitted, OmittedData::default());
         audit(&merged.keyspace);
         for (db, prefix) in [(3, "c:"), (0, "a:old:"), (0, "b:old:"), (0, "a:new:"), (0, "b:new:")]
         {
@@ -210,8 +210,8 @@ fn indexes_keep_their_postings_and_a_duplicate_name_is_reported() {
     run(second, "FT.CREATE twice PREFIX 1 b:x SCHEMA g TAG");
     for (shard, prefix) in [(first, "a"), (second, "b")] {
         run(shard, &format!("HSET {prefix}:indexed g x"));
-        while shard.keyspace.has_index_work(Indexing::default()) {
-            let limits = Indexing { records_max: 500, ..Indexing::default() };
+        while shard.keyspace.has_index_work(IndexingLimits::default()) {
+            let limits = IndexingLimits { records_max: 500, ..IndexingLimits::default() };
             shard.entry(|keyspace| keyspace.update_indexes(limits).unwrap());
         }
         run(shard, &format!("HSET {prefix}:queued g y"));

@@ -7,24 +7,25 @@ use std::ops::ControlFlow;
 use bytes::{Bytes, BytesMut};
 use quorate_engine::engine::{Step, Visitor};
 use quorate_engine::{
-    Background, Deferral, Engine, EngineError, EngineStats, Found, Patch, Reader, Replaced, View,
+    Background, DeferReason, Engine, EngineError, EngineStats, FoundValue, OldRecord, Patch,
+    Reader, View,
 };
 
-use super::{Meter, Spent, records_in};
+use super::{Meter, WorkDone, records_in};
 
 /// The maximum memory overhead of a record in addition to its bytes, in an engine or in a reply.
 const OVERHEAD_BYTES: usize = 128;
 /// Skipping this many records takes as long as reading one.
 const PASSED_PER_RECORD: usize = 16;
 
-pub(crate) struct Metered {
+pub(crate) struct MeteredEngine {
     pub(crate) engine: Box<dyn Engine>,
     pub(crate) meter: Meter,
-    memory: Option<Memory>,
+    memory: Option<DryRunMemory>,
 }
 
 /// The memory usage of a dry run, whose engine holds only what the dry run has written.
-struct Memory {
+struct DryRunMemory {
     bytes_max: u64,
     /// The engine's memory usage before the dry run.
     base: u64,
@@ -44,14 +45,14 @@ struct Memory {
     returns_values: bool,
 }
 
-impl Metered {
+impl MeteredEngine {
     pub(crate) fn new(engine: Box<dyn Engine>) -> Self {
         Self { engine, meter: Meter::default(), memory: None }
     }
 
     /// Makes subsequent commands abort if the dry run would hold more than `bytes_max`.
     pub(crate) fn limit_memory(&mut self, bytes_max: u64) {
-        let memory = self.memory.get_or_insert_with(|| Memory {
+        let memory = self.memory.get_or_insert_with(|| DryRunMemory {
             bytes_max,
             base: self.engine.stats().memory_bytes,
             written: Cell::new(0),
@@ -81,11 +82,11 @@ impl Metered {
             (added, replaced) = (added + size(after), replaced + size(before));
             records += 2;
         })?;
-        self.meter.add(Spent { records, excess: records });
+        self.meter.add(WorkDone { records, excess: records });
         Ok(if is_known { added.saturating_sub(replaced) as u64 } else { u64::MAX })
     }
 
-    /// Begins a command of a dry run. Pass the result to [`Metered::end_reply`].
+    /// Begins a command of a dry run. Pass the result to [`MeteredEngine::end_reply`].
     pub(crate) fn begin_reply(&mut self, returns_values: bool) -> u64 {
         let Some(memory) = &mut self.memory else { return 0 };
         memory.returns_values = returns_values;
@@ -105,19 +106,24 @@ impl Metered {
         self.memory.as_ref().map_or(Ok(()), |memory| self.hold(memory, &memory.replies, bytes))
     }
 
-    fn look_at(&self, memory: &Memory) -> u64 {
+    fn look_at(&self, memory: &DryRunMemory) -> u64 {
         memory.written.set(self.engine.stats().memory_bytes.saturating_sub(memory.base));
         memory.written.get()
     }
 
-    fn hold(&self, memory: &Memory, count: &Cell<u64>, bytes: usize) -> Result<(), EngineError> {
+    fn hold(
+        &self,
+        memory: &DryRunMemory,
+        count: &Cell<u64>,
+        bytes: usize,
+    ) -> Result<(), EngineError> {
         count.update(|held| held + (bytes + OVERHEAD_BYTES) as u64);
         let besides = memory.extended + memory.loaded + memory.replies.get();
         let fits = |written| written + besides <= memory.bytes_max;
         if fits(memory.written.get()) || fits(self.look_at(memory)) {
             return Ok(());
         }
-        Err(self.meter.exceed(Deferral::OverMemory))
+        Err(self.meter.exceed(DeferReason::OverMemory))
     }
 
     /// Counts a write that the engine has accepted.
@@ -155,23 +161,23 @@ impl Metered {
     /// counts as loaded.
     fn place_of(&mut self, key: &[u8]) -> Result<(Option<usize>, usize), EngineError> {
         let found = self.engine.get(key)?;
-        if let (Some(memory), Some(Found::Given(value))) = (&mut self.memory, &found) {
+        if let (Some(memory), Some(FoundValue::Given(value))) = (&mut self.memory, &found) {
             memory.loaded += value.len() as u64;
         }
         Ok(match found {
             // The engine of a dry run copies only the pages that are changed.
-            Some(found @ Found::Patched(_)) => (None, found.len()),
+            Some(found @ FoundValue::Patched(_)) => (None, found.len()),
             Some(found) => (Some(found.as_ptr().addr()), found.len()),
             None => (Some(0), 0),
         })
     }
 }
 
-impl Reader for Metered {
+impl Reader for MeteredEngine {
     #[inline]
-    fn get(&self, key: &[u8]) -> Result<Option<Found<'_>>, EngineError> {
+    fn get(&self, key: &[u8]) -> Result<Option<FoundValue<'_>>, EngineError> {
         let found = self.engine.get(key)?;
-        let bytes = found.as_ref().map_or(0, Found::len);
+        let bytes = found.as_ref().map_or(0, FoundValue::len);
         self.read(1 + self.meter.weight(key, bytes), bytes).map(|()| found)
     }
 
@@ -208,7 +214,7 @@ impl Reader for Metered {
     }
 }
 
-impl Engine for Metered {
+impl Engine for MeteredEngine {
     #[inline]
     fn put(&mut self, key: &[u8], value: Bytes) -> Result<(), EngineError> {
         let bytes = key.len() + value.len();
@@ -230,7 +236,7 @@ impl Engine for Metered {
         self.meter.spend(1)?;
         self.engine.edit(key, edit)?;
         let (_, bytes) = self.place_of(key)?;
-        self.meter.add(Spent { records: records_in(bytes), excess: 0 });
+        self.meter.add(WorkDone { records: records_in(bytes), excess: 0 });
         self.written(bytes)
     }
 
@@ -243,7 +249,7 @@ impl Engine for Metered {
         // If the value has moved, it was copied whole, as happens when a view or a reply shares it.
         let is_copied = after.is_some() && after != before;
         let touched = if is_copied { bytes } else { patched + bytes - old_bytes };
-        self.meter.add(Spent { records: records_in(touched), excess: 0 });
+        self.meter.add(WorkDone { records: records_in(touched), excess: 0 });
         if let Some(memory) = &mut self.memory {
             memory.extended += (bytes - old_bytes) as u64;
         }
@@ -265,7 +271,7 @@ impl Engine for Metered {
     }
 
     #[inline]
-    fn replaced(&self, key: &[u8]) -> Result<Replaced<'_>, EngineError> {
+    fn replaced(&self, key: &[u8]) -> Result<OldRecord<'_>, EngineError> {
         self.meter.spend(1)?;
         self.engine.replaced(key)
     }

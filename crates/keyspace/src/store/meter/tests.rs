@@ -6,7 +6,7 @@ use quorate_engine::EngineError;
 
 use super::*;
 use crate::testing::{TestKeyspace, audit, records};
-use crate::{Keyspace, Moment};
+use crate::{EntryStamp, Keyspace};
 
 const ELEMENTS: usize = 6000;
 
@@ -23,7 +23,7 @@ fn large() -> TestKeyspace {
 /// Begins the next entry, and applies `lines` in it.
 fn apply(keyspace: &mut Keyspace, lines: &[&str]) -> Result<Vec<Reply>, EngineError> {
     let (index, timestamp_ms) = (keyspace.applied() + 1, keyspace.timestamp_ms());
-    keyspace.begin(Moment { index, timestamp_ms, seed: 7 });
+    keyspace.begin(EntryStamp { index, timestamp_ms, seed: 7 });
     let apply = |line: &&str| {
         let args = OwnedArgs::new(line.split(' '));
         keyspace.apply(0, command::lookup(args.as_args().at(0)).unwrap(), args.as_args())
@@ -52,7 +52,7 @@ fn an_entry_that_is_rolled_back_and_applied_again_has_the_effect_of_one_that_was
     let before = records(limited.keyspace.engine(), &[]);
     assert!(limited.keyspace.set_savepoint());
     assert!(matches!(apply(&mut limited.keyspace, &lines), Err(EngineError::Deferred(_))));
-    assert_eq!(limited.keyspace.exceeded(), Some(Deferral::OverBudget));
+    assert_eq!(limited.keyspace.exceeded(), Some(DeferReason::OverBudget));
     limited.keyspace.roll_back();
     assert!(records(limited.keyspace.engine(), &[]) == before);
     audit(&limited.keyspace);
@@ -104,7 +104,7 @@ fn a_dry_run_aborts_a_command_that_exceeds_its_memory_limit() {
     let lines =
         ["COPY l m", "SUNIONSTORE t s", "SETRANGE long 1200000 x", "LPOP l 5000", "SMEMBERS s"];
     for line in lines {
-        for (bytes, exceeded) in [(50_000, Some(Deferral::OverMemory)), (5_000_000, None)] {
+        for (bytes, exceeded) in [(50_000, Some(DeferReason::OverMemory)), (5_000_000, None)] {
             play.keyspace.dry_run_here(|trial| {
                 trial.limit_memory(bytes);
                 assert_eq!(apply(trial, &[line]).is_err(), exceeded.is_some(), "{line}");

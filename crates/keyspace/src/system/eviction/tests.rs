@@ -8,7 +8,7 @@ use super::*;
 use crate::context::budget::Budget;
 use crate::keyspace::Read;
 use crate::store::eviction::Eviction;
-use crate::store::usage::Usage;
+use crate::store::usage::AccessTable;
 use crate::system::watch::WatchRef;
 use crate::testing::{TestKeyspace, audit, play_on, show, words};
 
@@ -51,7 +51,7 @@ fn tend(play: &mut TestKeyspace, time: Duration) {
 
 #[test]
 fn the_usage_table_shrinks_with_the_keys_and_keeps_their_accesses() {
-    let (large, hash) = (Usage::new(false).resized_for(100_000), KeyHash::of(0, b"hot"));
+    let (large, hash) = (AccessTable::new(false).resized_for(100_000), KeyHash::of(0, b"hot"));
     large.begin(hash);
     assert!(large.fits(100_000) && large.fits(50_000) && !large.fits(10_000));
     let small = large.resized_for(10);

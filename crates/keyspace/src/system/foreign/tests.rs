@@ -3,19 +3,19 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use quorate_api::backup::Export;
+use quorate_api::backup::ExportOptions;
 use quorate_api::namespace::NamespaceId;
 use quorate_api::prefix::Prefix;
 use quorate_api::shards::Slots;
 use quorate_api::{OwnedArgs, Reply, command};
-use quorate_engine::testing::Attended;
+use quorate_engine::testing::ThreadedEngine;
 use quorate_engine::{DiskFactory, DiskOptions, EngineFactory as _};
 
 use super::*;
 use crate::keyspace::Keyspace;
 use crate::layout::slot::{SLOTS, slot};
-use crate::snapshot::{Census, Restore};
-use crate::testing::{Dice, TestKeyspace, audit, engine, hex, records, show, words};
+use crate::snapshot::{GroupCounts, Restore};
+use crate::testing::{TestKeyspace, TestRng, audit, engine, hex, records, show, words};
 
 fn range(first: u16, last: u16) -> Slots {
     Slots::all().filter(|slot| (first..=last).contains(&slot))
@@ -69,7 +69,7 @@ fn names(reply: &Reply) -> Vec<String> {
 /// Two keyspaces, one on each engine, and what they should hold.
 struct Model {
     plays: [TestKeyspace; 2],
-    dice: Dice,
+    rng: TestRng,
     /// Own and foreign keys, with their deadlines.
     keys: BTreeMap<(u8, String), Option<u64>>,
     own: KeySet,
@@ -92,7 +92,7 @@ impl Model {
     }
 
     fn toggle_cache(&mut self) {
-        let (db, prefix) = self.dice.pick(&PREFIXES);
+        let (db, prefix) = self.rng.pick(&PREFIXES);
         let mut action = "REMOVE FORCE";
         if !self.caches.remove(&(db, prefix)) {
             self.caches.insert((db, prefix));
@@ -126,15 +126,15 @@ impl Model {
     }
 
     fn write(&mut self) {
-        let db = self.dice.pick(&[0, 0, 0, 0, 3]);
-        let key = format!("{}k{}", self.dice.pick(&["", "", "{tag}"]), self.dice.below(150));
+        let db = self.rng.pick(&[0, 0, 0, 0, 3]);
+        let key = format!("{}k{}", self.rng.pick(&["", "", "{tag}"]), self.rng.below(150));
         if !self.owns(db, &key) {
             return;
         }
-        let at = self.plays[0].now_ms + 1 + self.dice.below(300);
+        let at = self.plays[0].now_ms + 1 + self.rng.below(300);
         self.run(db, &format!("DEL {key}"));
         self.keys.remove(&(db, key.clone()));
-        let (line, deadline) = match self.dice.below(8) {
+        let (line, deadline) = match self.rng.below(8) {
             0 => return,
             1 | 2 => (format!("SET {key} v PXAT {at}"), Some(at)),
             3 => (format!("HSETEX {key} PXAT {at} FIELDS 1 f v"), Some(at)),
@@ -147,7 +147,7 @@ impl Model {
 
     /// Lets time pass, and removes all that has expired and a few other records.
     fn housekeep(&mut self) {
-        let (now_ms, budget) = (self.plays[0].now_ms + self.dice.below(8), self.dice.pick(&[1, 9]));
+        let (now_ms, budget) = (self.plays[0].now_ms + self.rng.below(8), self.rng.pick(&[1, 9]));
         self.plays.iter_mut().for_each(|play| play.now_ms = now_ms);
         self.plays[0].keyspace.take_changes();
         self.entry(|keyspace| _ = keyspace.housekeep(usize::MAX, budget).unwrap());
@@ -159,8 +159,8 @@ impl Model {
     }
 
     fn work(&mut self, steps: u64) {
-        for _ in 0..self.dice.below(steps) {
-            match self.dice.below(300) {
+        for _ in 0..self.rng.below(steps) {
+            match self.rng.below(300) {
                 0 => {
                     self.run(0, "FLUSHALL");
                     self.keys.clear();
@@ -213,7 +213,7 @@ impl Model {
             assert!(own.contains(&drawn) || (own.is_empty() && drawn == "nil"), "{drawn}");
             all.extend(own.into_iter().map(|key| (db, key.into_bytes())));
         }
-        let policy = self.dice.pick(&["allkeys-random", "volatile-random", "volatile-ttl"]);
+        let policy = self.rng.pick(&["allkeys-random", "volatile-random", "volatile-ttl"]);
         self.run(0, &format!("EVICTION.SET maxmemory-policy {policy}"));
         let victims = self.plays[1].keyspace.freeze().victims(1 << 30, 1 << 20, 7).unwrap().keys;
         let cached = all.iter().filter(|(db, key)| self.is_cached(*db, key));
@@ -230,7 +230,7 @@ impl Model {
         // The memory engine continues from the disk engine's snapshot.
         let stream = self.plays[1].snapshot();
         assert!(stream == self.plays[0].snapshot());
-        assert_eq!(Census::of(&stream).unwrap().counts.keys, all.len() as u64);
+        assert_eq!(GroupCounts::of(&stream).unwrap().counts.keys, all.len() as u64);
         let mut restore = Restore::new(engine());
         restore.feed(&stream).unwrap();
         self.plays[0].keyspace = restore.finish().unwrap();
@@ -240,12 +240,12 @@ impl Model {
     /// Divides the own keys by random prefixes if possible, and otherwise by slots.
     fn divide(&mut self, number: u16) -> [KeySet; 2] {
         let own = &self.own;
-        let mut prefixes = Vec::from_iter((0..3).map(|_| self.dice.pick(&PREFIXES)));
+        let mut prefixes = Vec::from_iter((0..3).map(|_| self.rng.pick(&PREFIXES)));
         prefixes.retain(|&(db, it)| key_set::has_all_slots(own, db) && self.owns(db, it));
-        if self.has_prefixes && !prefixes.is_empty() && self.dice.below(4) > 0 {
+        if self.has_prefixes && !prefixes.is_empty() && self.rng.below(4) > 0 {
             return split_off(own, number, &prefixes);
         }
-        let (middle, stripe) = (self.dice.below(SLOTS.into()), self.dice.pick(&[1000, 7000]));
+        let (middle, stripe) = (self.rng.below(SLOTS.into()), self.rng.pick(&[1000, 7000]));
         let is_given = |slot: u16| ((u64::from(slot) + middle) / stripe).is_multiple_of(2);
         [
             KeySet { slots: own.slots.filter(|slot| !is_given(slot)), ..own.clone() },
@@ -256,13 +256,13 @@ impl Model {
     /// The next split may begin before the foreign keys of this one are gone.
     fn split(&mut self, number: u16) {
         let (before, parts) = (self.own.clone(), self.divide(number));
-        if self.dice.below(4) > 0 {
+        if self.rng.below(4) > 0 {
             self.entry(|keyspace| keyspace.count_keys(&parts));
         }
         self.work(300);
         self.keep(&parts[0]);
         self.work(60);
-        match self.dice.below(3) {
+        match self.rng.below(3) {
             0 => self.keep(&parts[1]),
             1 => self.keep(&before),
             _ => {}
@@ -277,11 +277,11 @@ fn compare_with_model(seed: u64) {
     let options = DiskOptions { cache_bytes: 256 * 1024, flush_bytes: 256 * 1024 };
     let mut disk = DiskFactory::new(options).fresh(dir.path()).unwrap();
     disk.seal(b"").unwrap();
-    let keyspace = Keyspace::open(Box::new(Attended::inline(disk))).unwrap();
+    let keyspace = Keyspace::open(Box::new(ThreadedEngine::inline(disk))).unwrap();
     let plays = [TestKeyspace::default(), TestKeyspace { keyspace, ..TestKeyspace::default() }];
-    let (dice, keys, caches) = (Dice(seed), BTreeMap::new(), BTreeSet::new());
+    let (rng, keys, caches) = (TestRng(seed), BTreeMap::new(), BTreeSet::new());
     let has_prefixes = !seed.is_multiple_of(3);
-    let mut model = Model { plays, dice, keys, own: KeySet::all(), caches, has_prefixes };
+    let mut model = Model { plays, rng, keys, own: KeySet::all(), caches, has_prefixes };
     model.entry(|keyspace| keyspace.system_put(crate::CLUSTER_FORMAT, vec![5].into()).unwrap());
     model.run(0, &format!("{} KEA", command::spec(quorate_api::CommandId::KeyEvents).name));
     (0..300).for_each(|_| model.write());
@@ -388,7 +388,7 @@ fn foreign_keys_are_not_evicted_exported_or_swapped() {
     play.say("MSET own-key 1 foreign-key 2");
     play.say("EVICTION.SET maxmemory-policy allkeys-lru");
     keep(&mut play, &range(slot(b"own-key"), slot(b"own-key")), true, true);
-    let export = Export { target: quorate_rdb::Target::Any, is_functions_only: false };
+    let export = ExportOptions { target: quorate_rdb::Target::Any, is_functions_only: false };
     let file = play.keyspace.rdb_file(export).next_part(1 << 20).unwrap().unwrap();
     let file = String::from_utf8_lossy(&file);
     assert!(file.contains("own-key") && !file.contains("foreign-key"), "{file}");
@@ -418,7 +418,7 @@ fn the_root_keeps_the_versioned_keys_and_its_child_all_others() {
     });
     keep(&mut child, &Slots::all(), true, false);
     assert_eq!((child.keyspace.databases().len(), child.keyspace.versioned().leases), (2, 0));
-    assert_eq!(Census::of(&child.snapshot()).unwrap().counts.versioned_keys, Some(0));
+    assert_eq!(GroupCounts::of(&child.snapshot()).unwrap().counts.versioned_keys, Some(0));
     assert_eq!(child.say("VKV.RANGE v"), "(Err) the versioned keys are in the root");
     assert!(child.keyspace.raised_alarms().is_empty() && child.keyspace.backups().0 == 0);
     assert!(root.keyspace.raised_alarms() == [0] && root.keyspace.backups().0 == 1);

@@ -20,7 +20,7 @@ fn library(name: &str, functions: &[&str]) -> Library {
     }
 }
 
-fn store(play: &mut TestKeyspace, policy: Policy, libraries: &[Library]) -> Reply {
+fn store(play: &mut TestKeyspace, policy: RestorePolicy, libraries: &[Library]) -> Reply {
     let words: Vec<_> = put_command(policy, libraries).iter().map(|word| word.to_vec()).collect();
     play.apply(&words)
 }
@@ -36,7 +36,7 @@ fn stored(play: &TestKeyspace) -> Vec<(Vec<u8>, Bytes)> {
 #[test]
 fn a_function_is_found_in_any_case_until_its_library_is_deleted() {
     let (mut play, lib) = (TestKeyspace::in_format(3), library("lib", &["Add", "get"]));
-    assert_eq!(store(&mut play, Policy::Append, std::slice::from_ref(&lib)), Reply::Ok);
+    assert_eq!(store(&mut play, RestorePolicy::Append, std::slice::from_ref(&lib)), Reply::Ok);
     assert_eq!(play.say("FLUSHALL"), "OK");
     let code = play.keyspace.code();
     let found = code.function(b"aDD").unwrap().unwrap();
@@ -54,22 +54,22 @@ fn a_function_is_found_in_any_case_until_its_library_is_deleted() {
 #[test]
 fn libraries_that_collide_or_are_too_large_change_nothing() {
     let mut play = TestKeyspace::in_format(3);
-    store(&mut play, Policy::Append, &[library("a", &["f"]), library("b", &["g"])]);
+    store(&mut play, RestorePolicy::Append, &[library("a", &["f"]), library("b", &["g"])]);
     let before = stored(&play);
     let large =
         Library { code: vec![0; LIBRARIES_BYTES_MAX - 1000].into(), ..library("c", &["h"]) };
     let new = || library("new", &["n"]);
     for (policy, second, error) in [
-        (Policy::Append, library("a", &["h"]), "Library a already exists"),
-        (Policy::Replace, library("a", &["G"]), "Function G already exists"),
-        (Policy::Flush, library("a", &["N"]), "Function N already exists"),
-        (Policy::Flush, library("new", &["h"]), "Library new already exists"),
-        (Policy::Append, large.clone(), &functions::too_large()),
+        (RestorePolicy::Append, library("a", &["h"]), "Library a already exists"),
+        (RestorePolicy::Replace, library("a", &["G"]), "Function G already exists"),
+        (RestorePolicy::Flush, library("a", &["N"]), "Function N already exists"),
+        (RestorePolicy::Flush, library("new", &["h"]), "Library new already exists"),
+        (RestorePolicy::Append, large.clone(), &functions::too_large()),
     ] {
         assert_eq!(store(&mut play, policy, &[new(), second]), Reply::err(error.to_owned()));
         assert_eq!(stored(&play), before, "{error}");
     }
-    for policy in [Policy::Flush, Policy::Replace] {
+    for policy in [RestorePolicy::Flush, RestorePolicy::Replace] {
         assert_eq!(store(&mut play, policy, std::slice::from_ref(&large)), Reply::Ok);
     }
     assert_eq!(owner(&play, "f"), None);
@@ -78,9 +78,9 @@ fn libraries_that_collide_or_are_too_large_change_nothing() {
 #[test]
 fn functions_may_move_between_libraries_that_are_replaced_together() {
     let mut play = TestKeyspace::in_format(3);
-    store(&mut play, Policy::Append, &[library("a", &["f", "old"]), library("b", &["g"])]);
+    store(&mut play, RestorePolicy::Append, &[library("a", &["f", "old"]), library("b", &["g"])]);
     let swapped = [library("a", &["g"]), library("b", &["f"])];
-    assert_eq!(store(&mut play, Policy::Replace, &swapped), Reply::Ok);
+    assert_eq!(store(&mut play, RestorePolicy::Replace, &swapped), Reply::Ok);
     let owners = ["f", "g", "old"].map(|name| owner(&play, name));
     assert_eq!(owners, [Some("b".into()), Some("a".into()), None]);
     assert_eq!(play.say("FUNCTION.FLUSH"), "OK");
@@ -102,7 +102,7 @@ fn the_records_have_their_documented_bytes() {
     lib.functions
         .iter_mut()
         .for_each(|it| (it.description, it.flags) = (Some("d".into()), "x,y".into()));
-    store(&mut play, Policy::Append, &[lib]);
+    store(&mut play, RestorePolicy::Append, &[lib]);
     let lines: Vec<_> = stored(&play).iter().map(|(key, value)| [hex(key), hex(value)]).collect();
     let function = format!("{}000000014600000003782c79000000016c", "30".repeat(SHA_DIGITS));
     let expected = [

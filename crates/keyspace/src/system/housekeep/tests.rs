@@ -2,24 +2,24 @@
 //! preserves all other records.
 
 use quorate_engine::engine::Visitor;
-use quorate_engine::{EngineError, Found, Reader, View};
+use quorate_engine::{EngineError, FoundValue, Reader, View};
 
 use super::*;
 use crate::layout::housekeeping::Housekeeping;
 
 use crate::testing::{TestKeyspace, audit, hex, play, records};
 
-fn housekeep(play: &mut TestKeyspace, expire_max: usize, clear_max: usize) -> Housekept {
+fn housekeep(play: &mut TestKeyspace, expire_max: usize, clear_max: usize) -> CleanupResult {
     let kept = play.entry(|keyspace| keyspace.housekeep(expire_max, clear_max).unwrap());
     audit(&play.keyspace);
     kept
 }
 
 /// A view in which every read fails with a damage error.
-struct Rotten;
+struct CorruptView;
 
-impl Reader for Rotten {
-    fn get(&self, _key: &[u8]) -> Result<Option<Found<'_>>, EngineError> {
+impl Reader for CorruptView {
+    fn get(&self, _key: &[u8]) -> Result<Option<FoundValue<'_>>, EngineError> {
         Err(EngineError::Damage("rotten".to_owned()))
     }
 
@@ -32,7 +32,7 @@ impl Reader for Rotten {
     }
 }
 
-impl View for Rotten {
+impl View for CorruptView {
     fn applied(&self) -> u64 {
         7
     }
@@ -41,11 +41,11 @@ impl View for Rotten {
 #[test]
 fn damage_found_by_a_dry_run_is_reported_when_its_records_are_pinned() {
     let mut play = TestKeyspace::default();
-    let fetched = play.keyspace.dry_run_on(Box::new(Rotten), None).housekeep(
+    let fetched = play.keyspace.dry_run_on(Box::new(CorruptView), None).housekeep(
         1,
         10,
         10,
-        crate::Indexing::default(),
+        crate::IndexingLimits::default(),
     );
     let told = play.keyspace.hold(fetched);
     assert!(matches!(&told, Err(EngineError::Damage(what)) if what == "rotten"), "{told:?}");
@@ -64,10 +64,10 @@ fn expired_keys_are_removed_by_time_within_the_budget() {
     assert!(play.keyspace.housekeeping_due(play.now_ms + 10).unwrap());
     play.now_ms += 60;
     let kept = housekeep(&mut play, 4, 0);
-    assert_eq!(kept, Housekept { expired: 4, more: true, ..Housekept::default() });
+    assert_eq!(kept, CleanupResult { expired: 4, more: true, ..CleanupResult::default() });
     assert_eq!(play.say("DBSIZE"), "7");
     let kept = housekeep(&mut play, 4, 0);
-    assert_eq!(kept, Housekept { expired: 2, more: false, ..Housekept::default() });
+    assert_eq!(kept, CleanupResult { expired: 2, more: false, ..CleanupResult::default() });
     assert_eq!(play.say("DBSIZE"), "5");
     assert_eq!(play.keyspace.counters().expired, 6);
 }
@@ -112,7 +112,7 @@ fn housekeeping_without_work_changes_nothing() {
     play(&[("SET k v", "OK"), ("DBSIZE", "1")]);
     let mut play = TestKeyspace::default();
     play.run("SET k v");
-    assert_eq!(housekeep(&mut play, 5, 5), Housekept::default());
+    assert_eq!(housekeep(&mut play, 5, 5), CleanupResult::default());
 }
 
 #[test]

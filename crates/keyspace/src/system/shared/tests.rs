@@ -1,7 +1,7 @@
 //! Tests that a shard receives the root group's users, functions and settings, and never reverts to
 //! an older version of them.
 
-use quorate_api::functions::{Definition, Library, Policy};
+use quorate_api::functions::{Definition, Library, RestorePolicy};
 
 use super::*;
 use crate::system::functions::put_command;
@@ -84,7 +84,9 @@ fn each_change_of_the_root_reaches_the_shard_with_its_acl_versions() {
     put_user(&mut root, "ann", "on +get");
     let functions = vec![Definition { name: "f".into(), description: None, flags: "".into() }];
     let library = Library { name: "l".into(), sha: [b'0'; 40], code: "code".into(), functions };
-    root.apply(&Vec::from_iter(put_command(Policy::Append, &[library]).into_iter().map(Vec::from)));
+    root.apply(&Vec::from_iter(
+        put_command(RestorePolicy::Append, &[library]).into_iter().map(Vec::from),
+    ));
     assert_eq!(catch_up(&mut root, &mut shard), 1);
     assert!(shard.keyspace.code().function(b"f").unwrap().is_some());
     let changes = [

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use quorate_api::OwnedArgs;
 
 use super::*;
-use crate::plan::staging::{Plan, Planned};
+use crate::plan::staging::{Plan, PlanResult};
 use crate::testing::{TestKeyspace, audit, records, words};
 
 /// A collection of each type with `count` elements.
@@ -26,13 +26,13 @@ fn filled(count: usize) -> TestKeyspace {
 
 fn plan_for(play: &mut TestKeyspace, line: &str) -> Option<Plan> {
     match plan_within(play, line, u64::MAX) {
-        Planned::Plan(plan) => Some(*plan),
-        Planned::AsItIs | Planned::StoresNothing => None,
-        Planned::Refused(reply) => panic!("{line}: {reply:?}"),
+        PlanResult::Plan(plan) => Some(*plan),
+        PlanResult::AsItIs | PlanResult::StoresNothing => None,
+        PlanResult::Refused(reply) => panic!("{line}: {reply:?}"),
     }
 }
 
-fn plan_within(play: &mut TestKeyspace, line: &str, bytes_max: u64) -> Planned {
+fn plan_within(play: &mut TestKeyspace, line: &str, bytes_max: u64) -> PlanResult {
     let Reply::Int(object) = play.run("STAGE.BEGIN") else { panic!("no object") };
     let args = OwnedArgs::new(words(line));
     let spec = command::lookup(args.as_args().at(0)).unwrap();
@@ -129,13 +129,13 @@ fn a_result_is_refused_if_it_takes_too_much_memory_however_large_its_sources_are
         ("ZINTERSTORE to 2 z few", true),
     ] {
         match plan_within(&mut play, line, 30_000) {
-            Planned::Plan(_) if fits => {}
-            Planned::Refused(Reply::Error(error)) if !fits => {
+            PlanResult::Plan(_) if fits => {}
+            PlanResult::Refused(Reply::Error(error)) if !fits => {
                 assert_eq!(error.code, quorate_api::ErrorCode::Oom);
             }
             other => panic!("{line}: {other:?}"),
         }
-        assert!(matches!(plan_within(&mut play, line, 300_000), Planned::Plan(_)), "{line}");
+        assert!(matches!(plan_within(&mut play, line, 300_000), PlanResult::Plan(_)), "{line}");
     }
 }
 
@@ -179,7 +179,7 @@ fn there_is_no_plan_for_errors_for_streams_with_groups_or_after_cancelling() {
     }
     let (args, copy) = (OwnedArgs::new(["COPY", "z", "to"]), command::spec(Id::Copy));
     let cancelled = play.keyspace.planner(1, (0, copy, args), u64::MAX, Arc::new(true.into()));
-    assert!(matches!(cancelled(), Ok(Planned::AsItIs)));
+    assert!(matches!(cancelled(), Ok(PlanResult::AsItIs)));
 }
 
 #[test]

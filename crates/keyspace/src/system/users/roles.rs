@@ -14,7 +14,7 @@ use quorate_api::{Args, Reply};
 
 use crate::context::applying::WriteContext;
 use crate::context::number;
-use crate::context::stop::{Outcome, Stop};
+use crate::context::stop::{EarlyExit, Outcome};
 use crate::layout::system_space;
 
 /// ACL.ROLES. The reply is nil if the roles have changed since the change was prepared.
@@ -52,7 +52,7 @@ fn put(
     roles: &mut Roles,
     name: &[u8],
     role: Option<Role>,
-) -> Result<(), Stop> {
+) -> Result<(), EarlyExit> {
     let none = Role::default();
     if roles.get(name).is_some_and(|before| !role.as_ref().unwrap_or(&none).covers(before)) {
         roles.narrowed = on.revision;

@@ -1,6 +1,6 @@
 //! Tests that users and roles can be updated and deleted, and that they persist across restarts.
 
-use quorate_api::acl::Known;
+use quorate_api::acl::StoredUser;
 
 use super::*;
 use crate::store::users::load;
@@ -12,7 +12,7 @@ fn put(play: &mut TestKeyspace, name: &str, changed: u64, keeps: &str, rules: &s
     play.apply(&words.map(|word| word.as_bytes().to_vec()))
 }
 
-fn known(play: &TestKeyspace, name: &str) -> Arc<Known> {
+fn known(play: &TestKeyspace, name: &str) -> Arc<StoredUser> {
     Arc::clone(play.keyspace.users().get(name.as_bytes()).unwrap())
 }
 

@@ -2,7 +2,7 @@
 //! cause an unnecessary abort.
 
 use super::*;
-use crate::system::housekeep::Housekept;
+use crate::system::housekeep::CleanupResult;
 use crate::testing::TestKeyspace;
 use quorate_api::Reply;
 
@@ -85,7 +85,7 @@ fn a_key_that_expired_and_was_removed_aborts_and_its_successor_too() {
     let present = watch(&mut play, "k");
     play.now_ms += 5;
     let expired = play.entry(|keyspace| keyspace.housekeep(9, 9).unwrap());
-    assert_eq!(expired, Housekept { expired: 1, ..Housekept::default() });
+    assert_eq!(expired, CleanupResult { expired: 1, ..CleanupResult::default() });
     assert!(!holds(&mut play, absent));
     assert!(!holds(&mut play, present));
 }

@@ -11,7 +11,7 @@ use super::{byte_of, offset};
 use crate::context::applying::WriteContext;
 use crate::context::number;
 use crate::context::reading::ReadContext;
-use crate::context::stop::{Outcome, Stop};
+use crate::context::stop::{EarlyExit, Outcome};
 use crate::layout::record::Record;
 use crate::store::event::Event;
 use crate::types::string::range::put_parts;
@@ -66,7 +66,7 @@ enum Unit {
 }
 
 impl Unit {
-    fn parse(text: Option<&[u8]>) -> Result<Self, Stop> {
+    fn parse(text: Option<&[u8]>) -> Result<Self, EarlyExit> {
         match text {
             None => Ok(Self::Bytes),
             Some(text) if text.eq_ignore_ascii_case(b"BYTE") => Ok(Self::Bytes),
@@ -135,15 +135,15 @@ fn reply(number: usize) -> Reply {
 }
 
 /// The start, the end and the unit of a range, if the arguments are valid.
-type Bounds<End> = Result<(i64, End, Unit), Stop>;
+type Bounds<End> = Result<(i64, End, Unit), EarlyExit>;
 
 /// The command's string and its `bounds`; `None` if the key does not exist. The cluster format
 /// decides whether invalid bounds are reported before the key is looked up.
 fn string_and<'a, T>(
     on: &ReadContext<'a>,
     args: Args<'_>,
-    bounds: Result<T, Stop>,
-) -> Result<Option<(Record<'a>, T)>, Stop> {
+    bounds: Result<T, EarlyExit>,
+) -> Result<Option<(Record<'a>, T)>, EarlyExit> {
     if bounds.is_err() && on.may_answer_as_in(RANGE_FIRST_FORMAT)? {
         return bounds.map(|_| None);
     }

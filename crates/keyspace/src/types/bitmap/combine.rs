@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use quorate_api::{Args, Kind, Reply};
 
 use crate::context::applying::WriteContext;
-use crate::context::stop::{Outcome, Stop};
+use crate::context::stop::{EarlyExit, Outcome};
 use crate::layout::record::{Encoding, Record};
 use crate::store::event::Event;
 
@@ -43,7 +43,7 @@ fn join(result: &mut [u8], next: &[u8], how: impl Fn(u8, u8) -> u8) {
 }
 
 impl Operation {
-    fn parse(text: &[u8], format: u64) -> Result<Self, Stop> {
+    fn parse(text: &[u8], format: u64) -> Result<Self, EarlyExit> {
         let old = [("AND", Self::And), ("OR", Self::Or), ("XOR", Self::Xor), ("NOT", Self::Not)];
         let new = [
             ("DIFF", Self::Diff),
@@ -120,11 +120,11 @@ pub(super) fn bitop(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
     args.iter_from(3).for_each(|key| *times.entry(key).or_default() += 1);
     let named = args.iter_from(3).filter_map(|key| Some((key, times.remove(key)?)));
     // The strings are shared with the engine, not copied.
-    let found = named.map(|(key, times)| -> Result<_, Stop> {
+    let found = named.map(|(key, times)| -> Result<_, EarlyExit> {
         let place = on.place(key);
         Ok((on.find_string(&place)?, times))
     });
-    let found = found.collect::<Result<Vec<(Option<Record<'static>>, usize)>, Stop>>()?;
+    let found = found.collect::<Result<Vec<(Option<Record<'static>>, usize)>, EarlyExit>>()?;
     let sources: Vec<Source<'_>> = (found.iter())
         .map(|(found, times)| (found.as_ref().map_or(&b""[..], Record::payload), *times))
         .collect();

@@ -11,7 +11,7 @@ use super::{byte_of, in_range};
 use crate::context::applying::WriteContext;
 use crate::context::number;
 use crate::context::reading::ReadContext;
-use crate::context::stop::{Outcome, Stop};
+use crate::context::stop::{EarlyExit, Outcome};
 use crate::layout::record::Record;
 use crate::store::event::Event;
 use crate::types::string::range::put_parts;
@@ -28,7 +28,7 @@ struct Field {
 impl Field {
     /// Parses a field's type and offset. An offset that starts with `#` counts fields of this width
     /// instead of bits.
-    fn parse(kind: &[u8], offset: &[u8]) -> Result<Self, Stop> {
+    fn parse(kind: &[u8], offset: &[u8]) -> Result<Self, EarlyExit> {
         let refusal = "Invalid bitfield type. Use something like i16 u8. Note that u64 is not \
                        supported but i64 is.";
         let parsed = match kind {
@@ -40,7 +40,7 @@ impl Field {
             let bits = number::parse(bits).and_then(|bits| u32::try_from(bits).ok())?;
             (1..=most).contains(&bits).then_some((is_signed, bits))
         });
-        let (is_signed, bits) = parsed.ok_or_else(|| Stop::from(Reply::err(refusal)))?;
+        let (is_signed, bits) = parsed.ok_or_else(|| EarlyExit::from(Reply::err(refusal)))?;
         let offset = match offset {
             [b'#', nth @ ..] => number::parse(nth).and_then(|nth| nth.checked_mul(bits.into())),
             offset => number::parse(offset),
@@ -107,7 +107,7 @@ enum Overflow {
 }
 
 impl Overflow {
-    fn parse(text: &[u8]) -> Result<Self, Stop> {
+    fn parse(text: &[u8]) -> Result<Self, EarlyExit> {
         let names = [("WRAP", Self::Wrap), ("SAT", Self::Saturate), ("FAIL", Self::Fail)];
         let named = names.into_iter().find(|(name, _)| text.eq_ignore_ascii_case(name.as_bytes()));
         let refusal = || Reply::err("Invalid OVERFLOW type specified").into();
@@ -138,7 +138,7 @@ struct Step {
 }
 
 /// Parses the GET, SET and INCRBY steps after the key.
-fn parse(args: Args<'_>) -> Result<Vec<Step>, Stop> {
+fn parse(args: Args<'_>) -> Result<Vec<Step>, EarlyExit> {
     let (mut steps, mut overflow, mut at) = (Vec::new(), Overflow::Wrap, 2);
     while at < args.len() {
         let is = |name: &str, behind: usize| {

@@ -6,12 +6,12 @@ use super::expiry;
 use crate::context::applying::WriteContext;
 use crate::context::long_double::LongDouble;
 use crate::context::number::{self, Decimal};
-use crate::context::stop::{Outcome, Stop, wrong_arity};
+use crate::context::stop::{EarlyExit, Outcome, wrong_arity};
 use crate::store::event::Event;
-use crate::types::editing::Editing;
+use crate::types::editing::Editor;
 
-fn open<'k>(on: &mut WriteContext<'_>, args: Args<'k>) -> Result<Editing<'k>, Stop> {
-    Editing::open(on, args.at(1), Kind::Hash)
+fn open<'k>(on: &mut WriteContext<'_>, args: Args<'k>) -> Result<Editor<'k>, EarlyExit> {
+    Editor::open(on, args.at(1), Kind::Hash)
 }
 
 /// HSET key field value [field value ...], HMSET with the same arguments.

@@ -10,12 +10,12 @@ use super::expiry::{self, ExpiredFields};
 use crate::context::applying::WriteContext;
 use crate::context::number;
 use crate::context::reading::ReadContext;
-use crate::context::stop::{Outcome, Stop};
+use crate::context::stop::{EarlyExit, Outcome};
 use crate::layout::record::{Encoding, Record};
-use crate::types::data_type::{DataType, Read};
+use crate::types::data_type::{DataType, ReadResult};
 use crate::types::dictionary::{self, Dictionary};
 use crate::types::pieces::Cursor;
-use crate::types::restoring::{Elements, Old, Target, has_passed};
+use crate::types::restoring::{Elements, ReplaceMode, Target, has_passed};
 
 pub(crate) const TYPE: DataType = DataType {
     read: Some(super::read),
@@ -68,7 +68,7 @@ fn next_piece(
     cursor: &mut Cursor,
     reader: &dyn Reader,
     record: &Record<'_>,
-) -> Read<Option<Piece>> {
+) -> ReadResult<Option<Piece>> {
     let mut fields = cursor.by_name(reader, record)?;
     if let Some(object) = record.head().fields_expire_ms.and(record.brief().object()) {
         for field in &mut fields {
@@ -88,7 +88,7 @@ fn restore(
     on: &mut WriteContext<'_>,
     target: Target<'_>,
     elements: Elements<'_>,
-) -> Result<(), Stop> {
+) -> Result<(), EarlyExit> {
     let (old, mut hash) = (target.old, target.edit(on, elements)?);
     let mut rest = elements.args.iter_from(elements.first);
     while let (Some(name), Some(value)) = (rest.next(), rest.next()) {
@@ -100,8 +100,8 @@ fn restore(
         hash.put(on, name, value)?;
         match (time, old) {
             (Some(time), _) => expiry::set(on, &mut hash, name, time)?,
-            (None, Old::Kept) => drop(expiry::forget(on, &mut hash, name)?),
-            (None, Old::Replaced(_)) => {}
+            (None, ReplaceMode::Kept) => drop(expiry::forget(on, &mut hash, name)?),
+            (None, ReplaceMode::Replaced(_)) => {}
         }
     }
     Ok(hash.close(on)?)

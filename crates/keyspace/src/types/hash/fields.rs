@@ -11,10 +11,10 @@ use super::expiry;
 use crate::context::applying::WriteContext;
 use crate::context::expiry::Time;
 use crate::context::number;
-use crate::context::stop::{Outcome, Stop};
+use crate::context::stop::{EarlyExit, Outcome};
 use crate::store::event::Event;
 use crate::types::dictionary;
-use crate::types::editing::Editing;
+use crate::types::editing::Editor;
 
 /// What happens to the expiry of the fields.
 #[derive(Clone, Copy, PartialEq)]
@@ -26,7 +26,7 @@ enum Lifetime {
 
 /// The command whose options are parsed.
 #[derive(Clone, Copy, PartialEq)]
-enum Verb {
+enum CommandKind {
     Set,
     Get,
 }
@@ -44,10 +44,10 @@ struct Options {
 }
 
 impl Options {
-    fn parse(on: &WriteContext<'_>, args: Args<'_>, verb: Verb) -> Result<Self, Stop> {
+    fn parse(on: &WriteContext<'_>, args: Args<'_>, verb: CommandKind) -> Result<Self, EarlyExit> {
         let (untimed, means) = match verb {
-            Verb::Set => ("KEEPTTL", Lifetime::Keep),
-            Verb::Get => ("PERSIST", Lifetime::Persist),
+            CommandKind::Set => ("KEEPTTL", Lifetime::Keep),
+            CommandKind::Get => ("PERSIST", Lifetime::Persist),
         };
         let only_one = |of: &str| wrong(&format!("Only one of {of} arguments can be specified"));
         let (mut options, mut at) = (Self::default(), 2);
@@ -71,11 +71,11 @@ impl Options {
                 at += 1;
             } else if is(untimed) {
                 options.lifetime = Some(means);
-            } else if verb == Verb::Set && (is("FXX") || is("FNX")) {
+            } else if verb == CommandKind::Set && (is("FXX") || is("FNX")) {
                 if options.fields_exist.replace(is("FXX")).is_some() {
                     return Err(only_one("FXX or FNX"));
                 }
-            } else if verb == Verb::Set && (is("XX") || is("NX")) {
+            } else if verb == CommandKind::Set && (is("XX") || is("NX")) {
                 if options.key_exists.replace(is("XX")).is_some() {
                     return Err(only_one("XX or NX"));
                 }
@@ -91,15 +91,15 @@ impl Options {
 }
 
 /// The range of the arguments that `numfields` counts. `numfields` is argument `at`.
-fn fields_behind(args: Args<'_>, at: usize, verb: Verb) -> Result<Range<usize>, Stop> {
+fn fields_behind(args: Args<'_>, at: usize, verb: CommandKind) -> Result<Range<usize>, EarlyExit> {
     let count = number::parse(args.at(at)).and_then(|count| usize::try_from(count).ok());
     let Some(count @ 1..) = count else { return Err(wrong("invalid number of fields")) };
-    let words = if verb == Verb::Set { count.saturating_mul(2) } else { count };
+    let words = if verb == CommandKind::Set { count.saturating_mul(2) } else { count };
     let end = words.saturating_add(at + 1);
     if end > args.len() { Err(wrong("wrong number of arguments")) } else { Ok(at + 1..end) }
 }
 
-fn wrong(text: &str) -> Stop {
+fn wrong(text: &str) -> EarlyExit {
     Reply::err(text.to_owned()).into()
 }
 
@@ -107,7 +107,7 @@ fn wrong(text: &str) -> Stop {
 /// Returns the event to emit, or `None` if nothing has changed.
 fn give(
     on: &mut WriteContext<'_>,
-    hash: &mut Editing<'_>,
+    hash: &mut Editor<'_>,
     field: &[u8],
     lifetime: Lifetime,
 ) -> Result<Option<Event>, EngineError> {
@@ -129,9 +129,9 @@ fn give(
 /// HSETEX key [NX | XX] [FNX | FXX] [EX seconds | PX milliseconds | EXAT ... | PXAT ... | KEEPTTL]
 /// FIELDS numfields field value [field value ...].
 pub(crate) fn hsetex(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
-    let options = Options::parse(on, args, Verb::Set)?;
+    let options = Options::parse(on, args, CommandKind::Set)?;
     let pairs = options.fields.step_by(2).map(|at| (args.at(at), args.at(at + 1)));
-    let mut hash = Editing::open(on, args.at(1), Kind::Hash)?;
+    let mut hash = Editor::open(on, args.at(1), Kind::Hash)?;
     let mut fits = options.key_exists.is_none_or(|wanted| wanted == (hash.len() > 0));
     for (field, _) in pairs.clone() {
         expiry::settle(on, &mut hash, field)?;
@@ -154,7 +154,7 @@ pub(crate) fn hsetex(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
 /// that changes the field, `event` is set to the event to emit.
 fn get_and_give(
     on: &mut WriteContext<'_>,
-    hash: &mut Editing<'_>,
+    hash: &mut Editor<'_>,
     field: &[u8],
     lifetime: Lifetime,
     event: &mut Option<Event>,
@@ -169,8 +169,8 @@ fn get_and_give(
 /// HGETEX key [EX seconds | PX milliseconds | EXAT ... | PXAT ... | PERSIST] FIELDS numfields field
 /// [field ...].
 pub(crate) fn hgetex(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
-    let mut hash = Editing::open(on, args.at(1), Kind::Hash)?;
-    let options = Options::parse(on, args, Verb::Get)?;
+    let mut hash = Editor::open(on, args.at(1), Kind::Hash)?;
+    let options = Options::parse(on, args, CommandKind::Get)?;
     let lifetime = options.lifetime.unwrap_or(Lifetime::Keep);
     let removes = matches!(lifetime, Lifetime::Until(expire_ms) if expire_ms <= on.expiry_clock());
     // A repeated field shares its first reply, because a copy per mention could fill the memory.
@@ -193,7 +193,7 @@ pub(crate) fn hgetex(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
 
 /// HGETDEL key FIELDS numfields field [field ...].
 pub(crate) fn hgetdel(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
-    let mut hash = Editing::open(on, args.at(1), Kind::Hash)?;
+    let mut hash = Editor::open(on, args.at(1), Kind::Hash)?;
     let fields = super::times::fields(args, 2, "Number of fields must be a positive integer")?;
     let (over, mut event) = (Lifetime::Until(0), None);
     let values = fields.map(|field| get_and_give(on, &mut hash, field, over, &mut event));

@@ -5,12 +5,12 @@ use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 
 use quorate_api::{Args, Kind, Reply};
-use quorate_engine::Found;
+use quorate_engine::FoundValue;
 
 use super::expiry::ExpiredFields;
 use crate::context::number;
 use crate::context::reading::ReadContext;
-use crate::context::stop::{Outcome, Stop};
+use crate::context::stop::{EarlyExit, Outcome};
 use crate::layout::record::Record;
 use crate::store::chance::SplitMix;
 use crate::types::dictionary::{self, Dictionary, Element};
@@ -21,7 +21,7 @@ use crate::types::scan;
 /// expired.
 const DRAW_FORMAT: u64 = 3;
 
-fn find<'a>(on: &ReadContext<'a>, args: Args<'_>) -> Result<Option<Record<'a>>, Stop> {
+fn find<'a>(on: &ReadContext<'a>, args: Args<'_>) -> Result<Option<Record<'a>>, EarlyExit> {
     on.find_kind(args.at(1), Kind::Hash)
 }
 
@@ -35,7 +35,7 @@ fn of_field(
     on: &ReadContext<'_>,
     args: Args<'_>,
     missing: Reply,
-    reply: impl FnOnce(&Found<'_>) -> Reply,
+    reply: impl FnOnce(&FoundValue<'_>) -> Reply,
 ) -> Outcome {
     let Some(record) = find(on, args)? else { return Ok(missing) };
     let found = Dictionary::of(on.reader, &record)?.get(args.at(2))?;
@@ -86,8 +86,8 @@ pub(crate) fn hlen(on: &ReadContext<'_>, args: Args<'_>) -> Outcome {
 fn each(
     on: &ReadContext<'_>,
     args: Args<'_>,
-    take: &mut dyn FnMut(&[u8], &Found<'_>),
-) -> Result<(), Stop> {
+    take: &mut dyn FnMut(&[u8], &FoundValue<'_>),
+) -> Result<(), EarlyExit> {
     let Some(record) = find(on, args)? else { return Ok(()) };
     let gone = ExpiredFields::of(on, &record).all()?;
     Dictionary::of(on.reader, &record)?.visit(&mut |field, value| {
@@ -147,7 +147,7 @@ fn draw_without(
     (hash, gone): (&Dictionary<'_>, &BTreeSet<Vec<u8>>),
     count: i64,
     chance: &mut SplitMix,
-) -> Result<Vec<Element>, Stop> {
+) -> Result<Vec<Element>, EarlyExit> {
     let (wanted, expired) = (count.unsigned_abs(), gone.len() as u64);
     let is_left = |(field, _): &Element| !gone.contains(field);
     let are_few = wanted.saturating_add(expired) < hash.len() / 2;

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use quorate_api::Reply;
 
-use crate::testing::{Dice, TestKeyspace, audit, play, show};
+use crate::testing::{TestKeyspace, TestRng, audit, play, show};
 
 #[test]
 fn a_hash_is_created_changed_and_deleted_with_its_last_field() {
@@ -119,14 +119,14 @@ fn all(play: &mut TestKeyspace, key: &str) -> BTreeMap<Vec<u8>, Vec<u8>> {
 fn small_and_large_hashes_match_a_model() {
     for seed in 0..6 {
         println!("seed {seed}");
-        let (mut play, mut dice) = (TestKeyspace::default(), Dice(seed));
+        let (mut play, mut rng) = (TestKeyspace::default(), TestRng(seed));
         let mut model: BTreeMap<Vec<u8>, Vec<u8>> = BTreeMap::new();
         // From few fields to many and back, to test both forms and the change between them.
         for step in 0..1_500 {
             let grows = step < 700;
-            let field = format!("f{}", dice.below(400));
-            if dice.below(10) < if grows { 8 } else { 2 } {
-                let value = "v".repeat(usize::try_from(dice.below(30)).unwrap());
+            let field = format!("f{}", rng.below(400));
+            if rng.below(10) < if grows { 8 } else { 2 } {
+                let value = "v".repeat(usize::try_from(rng.below(30)).unwrap());
                 let line = format!("HSET h {field} \"{value}\"");
                 let is_new = model.insert(field.into_bytes(), value.into_bytes()).is_none();
                 assert_eq!(play.say(&line), u8::from(is_new).to_string());

@@ -8,13 +8,13 @@ use quorate_api::{Args, CommandId, Kind, Reply};
 use super::expiry::{self, ExpiredFields};
 use crate::context::applying::WriteContext;
 use crate::context::expiry::Conditions;
-use crate::context::expiry::{Origin, Time, Unit, rounded_seconds};
+use crate::context::expiry::{Time, TimeBase, Unit, rounded_seconds};
 use crate::context::number;
 use crate::context::reading::ReadContext;
-use crate::context::stop::{Outcome, Stop};
+use crate::context::stop::{EarlyExit, Outcome};
 use crate::store::event::Event;
 use crate::types::dictionary::Dictionary;
-use crate::types::editing::Editing;
+use crate::types::editing::Editor;
 
 /// The reply for a field that does not exist.
 const NO_FIELD: i64 = -2;
@@ -33,7 +33,7 @@ pub(super) fn fields<'a>(
     args: Args<'a>,
     at: usize,
     none: &'static str,
-) -> Result<impl Iterator<Item = &'a [u8]>, Stop> {
+) -> Result<impl Iterator<Item = &'a [u8]>, EarlyExit> {
     fields_before(args, at..args.len(), none)
 }
 
@@ -42,7 +42,7 @@ fn fields_before<'a>(
     args: Args<'a>,
     Range { start: at, end }: Range<usize>,
     none: &'static str,
-) -> Result<impl Iterator<Item = &'a [u8]>, Stop> {
+) -> Result<impl Iterator<Item = &'a [u8]>, EarlyExit> {
     if !args.at(at).eq_ignore_ascii_case(b"FIELDS") {
         let text = "Mandatory argument FIELDS is missing or not at the right position";
         return Err(Reply::err(text).into());
@@ -64,7 +64,7 @@ fn event_for(replies: &[Reply], outcome: i64, name: &'static str) -> Option<Even
 }
 
 /// The time at which fields are to expire. It may be in the past.
-pub(super) fn deadline(on: &WriteContext<'_>, time: Time<'_>) -> Result<u64, Stop> {
+pub(super) fn deadline(on: &WriteContext<'_>, time: Time<'_>) -> Result<u64, EarlyExit> {
     if number::parse(time.text).is_some_and(|number| number < 0) {
         return Err(Reply::err("invalid expire time, must be >= 0").into());
     }
@@ -75,10 +75,10 @@ pub(super) fn deadline(on: &WriteContext<'_>, time: Time<'_>) -> Result<u64, Sto
 /// [field ...].
 pub(crate) fn hexpire(on: &mut WriteContext<'_>, id: CommandId, args: Args<'_>) -> Outcome {
     let (unit, origin) = match id {
-        CommandId::Hpexpire => (Unit::Milliseconds, Origin::Timestamp),
-        CommandId::Hexpireat => (Unit::Seconds, Origin::Epoch),
-        CommandId::Hpexpireat => (Unit::Milliseconds, Origin::Epoch),
-        _ => (Unit::Seconds, Origin::Timestamp),
+        CommandId::Hpexpire => (Unit::Milliseconds, TimeBase::Timestamp),
+        CommandId::Hexpireat => (Unit::Seconds, TimeBase::Epoch),
+        CommandId::Hpexpireat => (Unit::Milliseconds, TimeBase::Epoch),
+        _ => (Unit::Seconds, TimeBase::Timestamp),
     };
     let last = args.len() - 1;
     let has_one_more = number::parse(args.at(4)) == i64::try_from(last - 5).ok();
@@ -93,7 +93,7 @@ pub(crate) fn hexpire(on: &mut WriteContext<'_>, id: CommandId, args: Args<'_>) 
     let fields = fields_before(args, named, NO_FIELDS)?;
     let expire_ms = deadline(on, Time { text: args.at(2), unit, origin })?;
     let when = expire_ms.cast_signed();
-    let mut hash = Editing::open(on, args.at(1), Kind::Hash)?;
+    let mut hash = Editor::open(on, args.at(1), Kind::Hash)?;
     let mut replies = Vec::new();
     for field in fields {
         expiry::settle(on, &mut hash, field)?;
@@ -119,7 +119,7 @@ pub(crate) fn hexpire(on: &mut WriteContext<'_>, id: CommandId, args: Args<'_>) 
 /// HPERSIST key FIELDS numfields field [field ...].
 pub(crate) fn hpersist(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
     let fields = fields(args, 2, NO_FIELDS)?;
-    let mut hash = Editing::open(on, args.at(1), Kind::Hash)?;
+    let mut hash = Editor::open(on, args.at(1), Kind::Hash)?;
     let mut replies = Vec::new();
     for field in fields {
         expiry::settle(on, &mut hash, field)?;

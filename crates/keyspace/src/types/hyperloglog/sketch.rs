@@ -16,7 +16,7 @@
 
 use quorate_api::{Reply, ReplyError};
 
-use crate::context::stop::Stop;
+use crate::context::stop::EarlyExit;
 
 /// How many registers there are.
 pub(super) const REGISTERS: usize = 1 << 14;
@@ -111,7 +111,7 @@ impl<'a> Sketch<'a> {
 
     /// Raises the registers to the values in `seen` (pairs of index and value), and returns the
     /// encoded sketch; `None` if no register has changed.
-    pub(super) fn with(self, mut seen: Vec<(usize, u8)>) -> Result<Option<Vec<u8>>, Stop> {
+    pub(super) fn with(self, mut seen: Vec<(usize, u8)>) -> Result<Option<Vec<u8>>, EarlyExit> {
         // Keep only the highest value for each register.
         seen.sort_unstable_by_key(|(index, number)| (*index, u8::MAX - number));
         seen.dedup_by_key(|(index, _)| *index);
@@ -123,7 +123,7 @@ impl<'a> Sketch<'a> {
             seen.iter().for_each(|(index, number)| set(registers, *index, *number));
             return Ok((!seen.is_empty()).then_some(bytes));
         }
-        let (mut runs, mut at, mut is_changed) = (Runs::default(), 0, false);
+        let (mut runs, mut at, mut is_changed) = (SparseWriter::default(), 0, false);
         let mut news = seen.iter().copied().peekable();
         for (number, length) in self.runs() {
             let end = at + length;
@@ -153,25 +153,25 @@ impl<'a> Sketch<'a> {
 }
 
 /// The error for a sparse sketch whose runs do not add up to `REGISTERS`.
-fn damaged() -> Stop {
+fn damaged() -> EarlyExit {
     Reply::Error(ReplyError::own("INVALIDOBJ Corrupted HLL object detected")).into()
 }
 
 /// Writes a sparse sketch.
-struct Runs {
+struct SparseWriter {
     bytes: Vec<u8>,
     number: u8,
     length: usize,
     fits: bool,
 }
 
-impl Default for Runs {
+impl Default for SparseWriter {
     fn default() -> Self {
         Self { bytes: head(SPARSE), number: 0, length: 0, fits: true }
     }
 }
 
-impl Runs {
+impl SparseWriter {
     /// Appends `length` registers with the value `number`.
     fn push(&mut self, number: u8, length: usize) {
         if length > 0 && number != self.number {
@@ -240,7 +240,7 @@ impl Registers {
     }
 
     /// Merges another sketch by taking the maximum of each register.
-    pub(super) fn merge(&mut self, other: &Sketch<'_>) -> Result<(), Stop> {
+    pub(super) fn merge(&mut self, other: &Sketch<'_>) -> Result<(), EarlyExit> {
         if other.is_dense {
             for (index, register) in self.0.iter_mut().enumerate() {
                 *register = get(other.registers, index).max(*register);
@@ -260,7 +260,7 @@ impl Registers {
     /// encoding.
     pub(super) fn to_bytes(&self, is_dense: bool) -> Vec<u8> {
         let sparse = || {
-            let mut runs = Runs::default();
+            let mut runs = SparseWriter::default();
             self.0.iter().for_each(|number| runs.push(*number, 1));
             runs.finish()
         };

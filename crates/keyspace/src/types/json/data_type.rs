@@ -6,10 +6,10 @@ use quorate_rdb::{self as rdb, Piece};
 
 use super::work;
 use crate::context::applying::WriteContext;
-use crate::context::stop::Stop;
+use crate::context::stop::EarlyExit;
 use crate::layout::record::Head;
 use crate::types::data_type::DataType;
-use crate::types::restoring::{Elements, Old, Target};
+use crate::types::restoring::{Elements, ReplaceMode, Target};
 
 pub(crate) const TYPE: DataType = DataType {
     read: None,
@@ -33,9 +33,9 @@ fn restore(
     on: &mut WriteContext<'_>,
     Target { place, old, expire_ms }: Target<'_>,
     elements: Elements<'_>,
-) -> Result<(), Stop> {
+) -> Result<(), EarlyExit> {
     // A document has only one piece, so nothing can be appended.
-    let Old::Replaced(old) = old else { return Err(Reply::syntax().into()) };
+    let ReplaceMode::Replaced(old) = old else { return Err(Reply::syntax().into()) };
     let bytes = elements.args.at(elements.first);
     work::in_write(on, |_, budget| Ok(quorate_json::validate(bytes, budget)?))?;
     let head = Head { expire_ms, ..Head::new(Kind::Json, on.revision) };

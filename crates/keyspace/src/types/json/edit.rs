@@ -12,10 +12,10 @@ use super::replies::{count, missing_key, no_match};
 use super::{arguments, root, stored};
 use crate::context::applying::WriteContext;
 use crate::context::number;
-use crate::context::stop::{Outcome, Stop, wrong_arity};
+use crate::context::stop::{EarlyExit, Outcome, wrong_arity};
 
 /// The change to the key, and the reply.
-type Edited = Result<(Change, Reply), Stop>;
+type EditResult = Result<(Change, Reply), EarlyExit>;
 
 pub(super) fn edit(
     on: &mut WriteContext<'_>,
@@ -70,7 +70,7 @@ fn shape<T>(
     path: &Path,
     expected: &str,
     reply_for: &mut dyn FnMut(T) -> Outcome,
-) -> Edited {
+) -> EditResult {
     if path.dialect() == Dialect::Legacy {
         let last = outcome.result.into_iter().flatten().next_back();
         return Ok((outcome.change, reply_for(last.ok_or_else(|| no_match(path, expected))?)?));
@@ -82,7 +82,7 @@ fn shape<T>(
     Ok((outcome.change, Reply::Array(replies)))
 }
 
-fn toggle(target: Target<'_>, budget: &mut Budget) -> Edited {
+fn toggle(target: Target<'_>, budget: &mut Budget) -> EditResult {
     shape(write::toggle(target, budget)?, target.path, "a bool", &mut |new| {
         Ok(match target.path.dialect() {
             Dialect::Legacy => Reply::Bulk(new.to_string().into()),
@@ -92,7 +92,7 @@ fn toggle(target: Target<'_>, budget: &mut Budget) -> Edited {
 }
 
 /// Replies with JSON text in both dialects: one number, or an array of numbers and nulls.
-fn calculate(target: Target<'_>, id: Id, args: Args<'_>, budget: &mut Budget) -> Edited {
+fn calculate(target: Target<'_>, id: Id, args: Args<'_>, budget: &mut Budget) -> EditResult {
     let operand = arguments::document(args.at(3), budget)?;
     let outcome = match id {
         Id::JsonNumincrby => write::increment(target, operand.root(), budget)?,
@@ -119,14 +119,19 @@ fn calculate(target: Target<'_>, id: Id, args: Args<'_>, budget: &mut Budget) ->
     Ok((outcome.change, Reply::Bulk(text.into())))
 }
 
-fn append_string(target: Target<'_>, args: Args<'_>, budget: &mut Budget) -> Edited {
+fn append_string(target: Target<'_>, args: Args<'_>, budget: &mut Budget) -> EditResult {
     let suffix = arguments::document(args.at(args.len() - 1), budget)?;
     let outcome = write::string_append(target, suffix.root(), budget)?;
     shape(outcome, target.path, "a string", &mut |length| Ok(count(length)))
 }
 
 /// Inserts the values before `index`, or appends them if the command has no index.
-fn insert(target: Target<'_>, index: Option<i64>, args: Args<'_>, budget: &mut Budget) -> Edited {
+fn insert(
+    target: Target<'_>,
+    index: Option<i64>,
+    args: Args<'_>,
+    budget: &mut Budget,
+) -> EditResult {
     let mut documents = Vec::new();
     let mut bytes = 0;
     for text in args.iter_from(if index.is_some() { 4 } else { 3 }) {
@@ -145,14 +150,19 @@ fn insert(target: Target<'_>, index: Option<i64>, args: Args<'_>, budget: &mut B
     shape(outcome, target.path, "an array", &mut |length| Ok(count(length)))
 }
 
-fn trim(target: Target<'_>, args: Args<'_>, budget: &mut Budget) -> Edited {
+fn trim(target: Target<'_>, args: Args<'_>, budget: &mut Budget) -> EditResult {
     let start = number::parse_or_error(args.at(3))?;
     let stop = number::parse_or_error(args.at(4))?;
     let outcome = write::array_trim(target, TrimRange { start, stop }, budget)?;
     shape(outcome, target.path, "an array", &mut |length| Ok(count(length)))
 }
 
-fn pop(on: &WriteContext<'_>, target: Target<'_>, args: Args<'_>, budget: &mut Budget) -> Edited {
+fn pop(
+    on: &WriteContext<'_>,
+    target: Target<'_>,
+    args: Args<'_>,
+    budget: &mut Budget,
+) -> EditResult {
     let outcome = write::array_pop(target, arguments::index(args, 3)?.unwrap_or(-1), budget)?;
     // All elements share one size limit, because repeated matches multiply the reply.
     let mut options = PrintOptions::default();

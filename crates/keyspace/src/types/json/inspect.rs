@@ -12,7 +12,7 @@ use quorate_json::{Budget, Content, Dialect, Document, Number, Path, Value};
 use super::replies::{count, missing_key, missing_path, no_match};
 use super::{arguments, root};
 use crate::context::reading::ReadContext;
-use crate::context::stop::{Outcome, Stop, wrong_arity};
+use crate::context::stop::{EarlyExit, Outcome, wrong_arity};
 
 const HELP: [&str; 2] = [
     "MEMORY <key> [path] - Return the stored size of each value at the path, in bytes.",
@@ -73,7 +73,7 @@ fn without_key(id: Id, path: &Path) -> Outcome {
 }
 
 /// The error for a legacy path whose first match has the wrong type.
-fn mismatch(id: Id, path: &Path, found: Value<'_>) -> Stop {
+fn mismatch(id: Id, path: &Path, found: Value<'_>) -> EarlyExit {
     let expected = match id {
         Id::JsonArrlen => return no_match(path, "an array"),
         Id::JsonObjkeys => return no_match(path, "an object"),
@@ -97,7 +97,7 @@ struct Inspection<'a> {
 
 impl Inspection<'_> {
     /// Returns the result for one match, or `None` if the command does not apply to its type.
-    fn describe(&mut self, value: Value<'_>) -> Result<Option<Reply>, Stop> {
+    fn describe(&mut self, value: Value<'_>) -> Result<Option<Reply>, EarlyExit> {
         Ok(Some(match (self.id, value.content(), &self.wanted) {
             (Id::JsonType, ..) => Reply::Bulk(value.kind().name().into()),
             (Id::JsonDebug, ..) => count(value.as_bytes().len()),
@@ -156,7 +156,7 @@ impl Inspection<'_> {
 
     /// Charges for a part of the reply before it is allocated. Repeated matches can make a reply
     /// far larger than its document.
-    fn reserve(&mut self, bytes: usize) -> Result<(), Stop> {
+    fn reserve(&mut self, bytes: usize) -> Result<(), EarlyExit> {
         self.budget.charge_slow_steps(1)?;
         self.budget.charge_bytes(bytes)?;
         Ok(self.on.budgeted.keep(bytes)?)

@@ -10,7 +10,7 @@ use quorate_json::{Budget, Document, Value};
 
 use super::{arguments, memory, root, stored};
 use crate::context::applying::WriteContext;
-use crate::context::stop::{Outcome, Stop, wrong_arity};
+use crate::context::stop::{EarlyExit, Outcome, wrong_arity};
 use crate::layout::record::{Record, RecordSummary};
 
 /// The first cluster format with [`MemberOrder::Sequential`].
@@ -106,7 +106,7 @@ fn change(
     operation: Operation,
     [path, value]: [&[u8]; 2],
     budget: &mut Budget,
-) -> Result<Change, Stop> {
+) -> Result<Change, EarlyExit> {
     let path = &arguments::path(Some(path), budget)?;
     let document = arguments::document(value, budget)?;
     let value = document.root();

@@ -6,13 +6,13 @@ use quorate_json::Value;
 use quorate_json::write::Change;
 
 use crate::context::applying::WriteContext;
-use crate::context::stop::{Stop, wrong_type};
+use crate::context::stop::{EarlyExit, wrong_type};
 use crate::layout::record::{Head, Record, RecordSummary};
-use crate::store::Elements;
+use crate::store::ElementCleanup;
 use crate::store::event::Event;
 
 /// Returns the document in `record` in constant time, or the WRONGTYPE error for another type.
-pub(crate) fn root<'a>(record: &'a Record<'_>) -> Result<Value<'a>, Stop> {
+pub(crate) fn root<'a>(record: &'a Record<'_>) -> Result<Value<'a>, EarlyExit> {
     if record.kind() != Kind::Json {
         return Err(wrong_type());
     }
@@ -31,7 +31,9 @@ pub(super) fn save(
     let place = on.place(key);
     match (change, old) {
         (Change::None, _) | (Change::Delete, None) => return Ok(()),
-        (Change::Delete, Some(old)) => on.store.remove(&place, old, Elements::Drop, on.revision)?,
+        (Change::Delete, Some(old)) => {
+            on.store.remove(&place, old, ElementCleanup::Drop, on.revision)?
+        }
         (Change::Store(document), _) => {
             let expire_ms = old.and_then(RecordSummary::expire_ms);
             let head = Head { expire_ms, ..Head::new(Kind::Json, on.revision) };

@@ -1,11 +1,11 @@
 //! Tests the JSON commands against recorded replies, and their interaction with the keyspace.
 
 use quorate_api::{OwnedArgs, Reply, command};
-use quorate_engine::{Deferral, EngineError};
-use quorate_rdb::{Rebuild, document};
+use quorate_engine::{DeferReason, EngineError};
+use quorate_rdb::{CommandBuilder, document};
 
 use crate::context::budget::{Budget, reply_too_large};
-use crate::layout::revision::Moment;
+use crate::layout::revision::EntryStamp;
 use crate::testing::{TestKeyspace, play_on, show, words};
 use crate::{Keyspace, Read, Sizes};
 
@@ -146,7 +146,7 @@ fn from_format_6_a_merge_appends_a_member_that_an_inner_match_has_deleted() {
 #[test]
 fn only_a_valid_document_is_restored_and_only_in_format_5() {
     let piece = document::parse(b"[1]").unwrap();
-    let args = Rebuild::new(b"k", None).command(&piece).unwrap().unwrap();
+    let args = CommandBuilder::new(b"k", None).command(&piece).unwrap().unwrap();
     let mut words = Vec::from_iter(args.as_args().iter_from(0).map(Vec::from));
     let load = r#"KV.LOAD other 0 "" "" "\x09ReJSON-RL\x01\x02""#;
     let mut old = TestKeyspace::in_format(4);
@@ -159,10 +159,14 @@ fn only_a_valid_document_is_restored_and_only_in_format_5() {
 }
 
 /// Returns the limit that interrupts `line` in a dry run.
-fn interruption(play: &mut TestKeyspace, line: &str, limit: fn(&mut Keyspace)) -> Option<Deferral> {
+fn interruption(
+    play: &mut TestKeyspace,
+    line: &str,
+    limit: fn(&mut Keyspace),
+) -> Option<DeferReason> {
     let (spec, args) = call(line);
     play.keyspace.dry_run_here(|trial| {
-        trial.begin(Moment { index: trial.applied() + 1, timestamp_ms: play.now_ms, seed: 0 });
+        trial.begin(EntryStamp { index: trial.applied() + 1, timestamp_ms: play.now_ms, seed: 0 });
         limit(trial);
         let result = trial.apply(0, spec, args.as_args());
         assert_eq!(result.is_err(), trial.exceeded().is_some(), "{line:.40}");
@@ -175,12 +179,15 @@ fn long_commands_leave_the_event_loop_and_short_ones_do_not() {
     let mut play = with_document(&zeros(100_000));
     let large = format!("JSON.SET new $ {}", zeros(100_000));
     for line in ["JSON.GET k", "JSON.DEL k $..none", &large] {
-        assert_eq!(interruption(&mut play, line, Keyspace::limit_work), Some(Deferral::OverBudget));
+        assert_eq!(
+            interruption(&mut play, line, Keyspace::limit_work),
+            Some(DeferReason::OverBudget)
+        );
     }
     assert_eq!(interruption(&mut play, "JSON.ARRAPPEND k $ 1", Keyspace::limit_work), None);
     let (spec, args) = call("JSON.GET k");
     let read = play.keyspace.read(&Budget::of_a_turn(), play.now_ms, 0, spec, args.as_args());
-    assert!(matches!(read, Err(EngineError::Deferred(Deferral::OverBudget))));
+    assert!(matches!(read, Err(EngineError::Deferred(DeferReason::OverBudget))));
 }
 
 #[test]
@@ -190,7 +197,7 @@ fn an_expensive_validation_for_dd_leaves_the_event_loop_instead_of_failing() {
         let mut play = with_document(&format!("[{}]", zeros(count)));
         assert!(!play.run(&format!("FT.CREATE j ON JSON SCHEMA {path} AS n NUMERIC")).is_error());
         let interrupted = interruption(&mut play, "FT.DROPINDEX j DD", Keyspace::limit_work);
-        assert_eq!(interrupted, Some(Deferral::OverBudget), "{path}");
+        assert_eq!(interrupted, Some(DeferReason::OverBudget), "{path}");
     }
 }
 
@@ -206,7 +213,7 @@ fn writes_that_multiply_their_input_respect_the_memory_limit() {
         let (spec, args) = call(&line);
         assert!(play.keyspace.memory_bound(0, spec, args.as_args(), Sizes::GrownBy(0)) > 400_000);
         let exceeded = interruption(&mut play, &line, |trial| trial.limit_memory(100_000));
-        assert_eq!(exceeded, Some(Deferral::OverMemory), "{line:.40}");
+        assert_eq!(exceeded, Some(DeferReason::OverMemory), "{line:.40}");
     }
 }
 

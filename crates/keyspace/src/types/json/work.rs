@@ -2,20 +2,20 @@
 //! repeated on a worker thread (`docs/design/event-loop.md`).
 
 use quorate_api::Reply;
-use quorate_engine::{Deferral, EngineError};
+use quorate_engine::{DeferReason, EngineError};
 use quorate_json::{Budget, Error};
 
 use crate::context::applying::WriteContext;
 use crate::context::reading::ReadContext;
-use crate::context::stop::Stop;
+use crate::context::stop::EarlyExit;
 
 /// This many units of a [`Budget`] count as one record. The ratio never affects a reply.
 const UNITS_PER_RECORD: u64 = 16;
 
-impl From<Error> for Stop {
+impl From<Error> for EarlyExit {
     fn from(error: Error) -> Self {
         match error {
-            Error::BudgetExceeded => Self::Engine(Deferral::OverBudget.into()),
+            Error::BudgetExceeded => Self::Engine(DeferReason::OverBudget.into()),
             error => Reply::err(error.to_string()).into(),
         }
     }
@@ -24,8 +24,8 @@ impl From<Error> for Stop {
 /// Runs `work` with the remaining budget of a read.
 pub(crate) fn in_read<T>(
     on: &ReadContext<'_>,
-    work: impl FnOnce(&mut Budget) -> Result<T, Stop>,
-) -> Result<T, Stop> {
+    work: impl FnOnce(&mut Budget) -> Result<T, EarlyExit>,
+) -> Result<T, EarlyExit> {
     let mut budget = budget_for(on.budgeted.records_left());
     let result = work(&mut budget);
     charge(&budget, on.budgeted.records_left(), &|records| on.budgeted.spend_bytes(records, 0))?;
@@ -35,8 +35,8 @@ pub(crate) fn in_read<T>(
 /// Runs `work` with the remaining budget of a write.
 pub(crate) fn in_write<T>(
     on: &mut WriteContext<'_>,
-    work: impl FnOnce(&mut WriteContext<'_>, &mut Budget) -> Result<T, Stop>,
-) -> Result<T, Stop> {
+    work: impl FnOnce(&mut WriteContext<'_>, &mut Budget) -> Result<T, EarlyExit>,
+) -> Result<T, EarlyExit> {
     let mut budget = budget_for(on.store.meter().records_left());
     let result = work(on, &mut budget);
     let meter = on.store.meter();

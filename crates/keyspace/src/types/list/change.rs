@@ -8,11 +8,11 @@ use std::ops::{ControlFlow, Range};
 
 use quorate_api::{Args, CommandId as Id, Reply};
 
-use super::{Editing, End, negatable, place_of, range_of};
+use super::{End, ListEditor, negatable, place_of, range_of};
 use crate::context::applying::WriteContext;
 use crate::context::number;
-use crate::context::patience::Patience;
-use crate::context::stop::{Outcome, Stop};
+use crate::context::patience::BlockTimeout;
+use crate::context::stop::{EarlyExit, Outcome};
 use crate::store::event::Event;
 use crate::types::returns::with_former_expiry;
 
@@ -35,7 +35,7 @@ fn popped(end: End) -> Event {
 /// LPUSH, RPUSH, LPUSHX, RPUSHX key element [element ...].
 pub(super) fn push(on: &mut WriteContext<'_>, id: Id, args: Args<'_>) -> Outcome {
     let end = if matches!(id, Id::Lpush | Id::Lpushx) { End::Left } else { End::Right };
-    let list = Editing::open(on, args.at(1))?;
+    let list = ListEditor::open(on, args.at(1))?;
     if list.len() == 0 && matches!(id, Id::Lpushx | Id::Rpushx) {
         return Ok(Reply::Int(0));
     }
@@ -44,7 +44,7 @@ pub(super) fn push(on: &mut WriteContext<'_>, id: Id, args: Args<'_>) -> Outcome
 
 fn push_all(
     on: &mut WriteContext<'_>,
-    mut list: Editing<'_>,
+    mut list: ListEditor<'_>,
     end: End,
     elements: impl Iterator<Item: AsRef<[u8]>>,
 ) -> Outcome {
@@ -57,17 +57,17 @@ fn push_all(
 }
 
 /// The number of elements that a command may remove.
-fn positive(text: &[u8]) -> Result<u64, Stop> {
+fn positive(text: &[u8]) -> Result<u64, EarlyExit> {
     let count = number::parse(text).and_then(|count| u64::try_from(count).ok());
     count.ok_or_else(|| Reply::err("value is out of range, must be positive").into())
 }
 
 fn take(
     on: &mut WriteContext<'_>,
-    list: &mut Editing<'_>,
+    list: &mut ListEditor<'_>,
     end: End,
     count: u64,
-) -> Result<Vec<Reply>, Stop> {
+) -> Result<Vec<Reply>, EarlyExit> {
     let mut taken = Vec::new();
     for _ in 0..count.min(list.len()) {
         taken.extend(list.pop(on, end)?.map(Reply::Bulk));
@@ -82,7 +82,7 @@ pub(super) fn pop(on: &mut WriteContext<'_>, id: Id, args: Args<'_>) -> Outcome 
         return Ok(crate::context::stop::wrong_arity(on.name));
     }
     let count = args.get(2).map(positive).transpose()?;
-    let mut list = Editing::open(on, args.at(1))?;
+    let mut list = ListEditor::open(on, args.at(1))?;
     if list.len() == 0 {
         return Ok(if count.is_some() { Reply::NilArray } else { Reply::Nil });
     }
@@ -96,7 +96,7 @@ pub(super) fn pop(on: &mut WriteContext<'_>, id: Id, args: Args<'_>) -> Outcome 
 
 /// LSET key index element.
 pub(super) fn lset(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
-    let mut list = Editing::open(on, args.at(1))?;
+    let mut list = ListEditor::open(on, args.at(1))?;
     if list.len() == 0 {
         return Ok(Reply::err("no such key"));
     }
@@ -113,11 +113,11 @@ pub(super) fn lset(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
 /// order.
 fn places(
     on: &WriteContext<'_>,
-    list: &Editing<'_>,
+    list: &ListEditor<'_>,
     end: End,
     wanted: &[u8],
     most: u64,
-) -> Result<Vec<u64>, Stop> {
+) -> Result<Vec<u64>, EarlyExit> {
     let mut places = Vec::new();
     list.view(on).search((end, u64::MAX), wanted, &mut |place| {
         places.push(place);
@@ -146,7 +146,7 @@ pub(super) fn linsert(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
         (_, true) => 1,
         _ => return Err(Reply::syntax().into()),
     };
-    let mut list = Editing::open(on, args.at(1))?;
+    let mut list = ListEditor::open(on, args.at(1))?;
     if list.len() == 0 {
         return Ok(Reply::Int(0));
     }
@@ -180,8 +180,8 @@ fn remove(
     end: End,
     wanted: &[u8],
     most: u64,
-) -> Result<u64, Stop> {
-    let mut list = Editing::open(on, key)?;
+) -> Result<u64, EarlyExit> {
+    let mut list = ListEditor::open(on, key)?;
     let (removed, len) = (places(on, &list, end, wanted, most)?, list.len());
     if removed.is_empty() {
         return Ok(0);
@@ -205,7 +205,7 @@ fn remove(
 /// LTRIM key start stop.
 pub(super) fn ltrim(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
     let (start, stop) = (number::parse_or_error(args.at(2))?, number::parse_or_error(args.at(3))?);
-    let mut list = Editing::open(on, args.at(1))?;
+    let mut list = ListEditor::open(on, args.at(1))?;
     let (first, count) = range_of(start, stop, list.len());
     if count < list.len() {
         list.keep(on, first, count)?;
@@ -224,7 +224,7 @@ pub(super) fn lmove(on: &mut WriteContext<'_>, id: Id, args: Args<'_>) -> Outcom
     } else {
         (End::Right, End::Left)
     };
-    let mut source = Editing::open(on, args.at(1))?;
+    let mut source = ListEditor::open(on, args.at(1))?;
     if source.len() == 0 {
         return Ok(Reply::Nil);
     }
@@ -235,7 +235,7 @@ pub(super) fn lmove(on: &mut WriteContext<'_>, id: Id, args: Args<'_>) -> Outcom
         return Ok(Reply::Bulk(moved));
     }
     // If the destination has another type, nothing is moved.
-    let mut destination = Editing::open(on, args.at(2))?;
+    let mut destination = ListEditor::open(on, args.at(2))?;
     let moved = source.pop(on, from)?.unwrap_or_default();
     destination.push(on, to, &moved)?;
     // The digest depends on the source being written first. Redis emits the destination's event
@@ -251,9 +251,9 @@ pub(super) fn lmove(on: &mut WriteContext<'_>, id: Id, args: Args<'_>) -> Outcom
 /// BLPOP, BRPOP key [key ...] timeout.
 pub(super) fn bpop(on: &mut WriteContext<'_>, end: End, args: Args<'_>) -> Outcome {
     let keys = args.len() - 2;
-    Patience::of_seconds(args.at(keys + 1))?;
+    BlockTimeout::of_seconds(args.at(keys + 1))?;
     for key in args.iter_from(1).take(keys) {
-        let mut list = Editing::open(on, key)?;
+        let mut list = ListEditor::open(on, key)?;
         if let Some(element) = list.pop(on, end)? {
             list.close_as(on, popped(end))?;
             return Ok(Reply::Array(vec![Reply::bulk(key), Reply::Bulk(element)]));
@@ -268,13 +268,13 @@ pub(super) fn bmove(on: &mut WriteContext<'_>, id: Id, args: Args<'_>) -> Outcom
     if id == Id::Blmove && [3, 4].iter().any(|at| End::parse(args.at(*at)).is_none()) {
         return Err(Reply::syntax().into());
     }
-    Patience::of_seconds(args.at(args.len() - 1))?;
+    BlockTimeout::of_seconds(args.at(args.len() - 1))?;
     lmove(on, id, args)
 }
 
 /// BLMPOP timeout numkeys key [key ...] LEFT | RIGHT [COUNT count].
 pub(super) fn bmpop(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
-    let patience = Patience::of_seconds(args.at(1));
+    let patience = BlockTimeout::of_seconds(args.at(1));
     // Errors in the other arguments are reported before an invalid timeout.
     if patience.is_err() {
         PopArgs::parse(2, args)?;
@@ -287,7 +287,7 @@ pub(super) fn bmpop(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
 pub(super) fn return_elements(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
     let end = End::parse(args.at(2)).ok_or_else(Reply::syntax)?;
     with_former_expiry(on, args.at(1), |on| {
-        let list = Editing::open(on, args.at(1))?;
+        let list = ListEditor::open(on, args.at(1))?;
         push_all(on, list, end, args.iter_from(3))
     })
 }
@@ -298,12 +298,12 @@ pub(super) fn unmove(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
     let end = |at| End::parse(args.at(at)).ok_or_else(Reply::syntax);
     let (from, to) = (end(3)?, end(4)?);
     // Check the source's type first, so that an error leaves the element in the destination.
-    Editing::open(on, args.at(1))?;
+    ListEditor::open(on, args.at(1))?;
     if remove(on, args.at(2), to, args.at(5), 1)? == 0 {
         return Ok(Reply::Int(0));
     }
     with_former_expiry(on, args.at(1), |on| {
-        let source = Editing::open(on, args.at(1))?;
+        let source = ListEditor::open(on, args.at(1))?;
         push_all(on, source, from, args.iter_from(5))
     })
 }
@@ -317,7 +317,7 @@ struct PopArgs {
 
 impl PopArgs {
     /// Parses the arguments from `first` on, which is the number of keys.
-    fn parse(first: usize, args: Args<'_>) -> Result<Self, Stop> {
+    fn parse(first: usize, args: Args<'_>) -> Result<Self, EarlyExit> {
         let keys = number::parse(args.at(first)).and_then(|count| usize::try_from(count).ok());
         let Some(keys @ 1..) = keys else {
             return Err(Reply::err("numkeys should be greater than 0").into());
@@ -345,7 +345,7 @@ impl PopArgs {
 pub(super) fn lmpop(on: &mut WriteContext<'_>, first: usize, args: Args<'_>) -> Outcome {
     let PopArgs { keys, end, count } = PopArgs::parse(first, args)?;
     for key in args.iter_from(first + 1).take(keys) {
-        let mut list = Editing::open(on, key)?;
+        let mut list = ListEditor::open(on, key)?;
         if list.len() > 0 {
             let taken = take(on, &mut list, end, count)?;
             list.close_as(on, popped(end))?;

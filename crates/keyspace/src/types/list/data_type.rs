@@ -4,17 +4,17 @@ use std::ops::ControlFlow;
 
 use quorate_api::Reply;
 use quorate_engine::Reader;
-use quorate_rdb::{self as rdb, Fill, Piece};
+use quorate_rdb::{self as rdb, Piece, PieceSize};
 
-use super::{Editing, End, View};
+use super::{End, ListEditor, View};
 use crate::context::applying::WriteContext;
 use crate::context::reading::ReadContext;
-use crate::context::stop::{Outcome, Stop};
+use crate::context::stop::{EarlyExit, Outcome};
 use crate::layout::record::Record;
-use crate::types::data_type::{DataType, Read};
+use crate::types::data_type::{DataType, ReadResult};
 use crate::types::dictionary::{self};
 use crate::types::pieces::Cursor;
-use crate::types::restoring::{Elements, Old, Target};
+use crate::types::restoring::{Elements, ReplaceMode, Target};
 
 pub(crate) const TYPE: DataType = DataType {
     read: Some(super::read),
@@ -43,9 +43,9 @@ fn next_piece(
     cursor: &mut Cursor,
     reader: &dyn Reader,
     record: &Record<'_>,
-) -> Read<Option<Piece>> {
+) -> ReadResult<Option<Piece>> {
     let list = View::of(reader, record)?;
-    let (mut elements, mut fill) = (Vec::new(), Fill::default());
+    let (mut elements, mut fill) = (Vec::new(), PieceSize::default());
     list.visit(cursor.at, list.len().saturating_sub(cursor.at), &mut |element| {
         elements.push(element.to_vec());
         fill.add(element.len());
@@ -60,10 +60,10 @@ fn restore(
     on: &mut WriteContext<'_>,
     target: Target<'_>,
     elements: Elements<'_>,
-) -> Result<(), Stop> {
+) -> Result<(), EarlyExit> {
     let mut list = match target.old {
-        Old::Replaced(old) => Editing::new(on, target.place, old),
-        Old::Kept => Editing::open(on, target.place.key)?,
+        ReplaceMode::Replaced(old) => ListEditor::new(on, target.place, old),
+        ReplaceMode::Kept => ListEditor::open(on, target.place.key)?,
     };
     list.expire_at(target.expire_ms);
     let mut all = elements.args.iter_from(elements.first);

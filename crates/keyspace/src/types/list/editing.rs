@@ -8,9 +8,9 @@ use quorate_api::Kind;
 use quorate_engine::EngineError;
 
 use super::End;
-use super::view::{self, Spread, View};
+use super::view::{self, LargeMeta, View};
 use crate::context::applying::WriteContext;
-use crate::context::stop::Stop;
+use crate::context::stop::EarlyExit;
 use crate::layout::record::{Head, RecordSummary};
 use crate::store::KeyLocation;
 use crate::store::event::Event;
@@ -20,7 +20,7 @@ use crate::types::returns::remove_emptied;
 /// The initial position of the first element of a large list, so that there is space on both sides.
 const MIDDLE: u64 = 1 << 63;
 
-pub(crate) struct Editing<'k> {
+pub(crate) struct ListEditor<'k> {
     place: KeyLocation<'k>,
     old: Option<RecordSummary>,
     head: Head,
@@ -30,18 +30,18 @@ pub(crate) struct Editing<'k> {
 
 enum Form {
     Packed { bytes: Vec<u8>, count: u64 },
-    Spread(Spread),
+    Spread(LargeMeta),
 }
 
-impl<'k> Editing<'k> {
+impl<'k> ListEditor<'k> {
     /// Opens the list at `key`. A missing key gives an empty list, and a key of another type gives
     /// the WRONGTYPE error.
-    pub(crate) fn open(on: &mut WriteContext<'_>, key: &'k [u8]) -> Result<Self, Stop> {
+    pub(crate) fn open(on: &mut WriteContext<'_>, key: &'k [u8]) -> Result<Self, EarlyExit> {
         let place = on.place(key);
         let found = on.find_collection(&place, Kind::List, |record| {
             let payload = record.payload();
             Ok(if record.head().is_spread {
-                Form::Spread(Spread::decode(payload)?)
+                Form::Spread(LargeMeta::decode(payload)?)
             } else {
                 Form::Packed { bytes: payload.to_vec(), count: packed::count(payload)? as u64 }
             })
@@ -224,11 +224,11 @@ impl<'k> Editing<'k> {
     }
 
     /// Moves the elements to separate records, unless they are already stored that way.
-    fn make_spread(&mut self, on: &mut WriteContext<'_>) -> Result<&mut Spread, EngineError> {
+    fn make_spread(&mut self, on: &mut WriteContext<'_>) -> Result<&mut LargeMeta, EngineError> {
         if let Form::Packed { bytes, count } = &self.form {
             // One command never creates two large collections, so its revision is a unique id for
             // this one.
-            let spread = Spread { object: on.revision, count: *count, first: MIDDLE };
+            let spread = LargeMeta { object: on.revision, count: *count, first: MIDDLE };
             for (place, element) in (0..).zip(packed::elements(bytes)) {
                 on.store.put_copy(spread.key(place).as_slice(), element.name)?;
             }
@@ -268,7 +268,7 @@ impl<'k> Editing<'k> {
         let Self { place, old, head, form, .. } = self;
         let head = Head { revision: on.revision, ..head };
         let removed = match form {
-            Form::Packed { count: 0, .. } | Form::Spread(Spread { count: 0, .. }) => old,
+            Form::Packed { count: 0, .. } | Form::Spread(LargeMeta { count: 0, .. }) => old,
             Form::Packed { bytes, .. } => {
                 let head = Head { is_spread: false, ..head };
                 on.store.write_whole(&place, old.as_ref(), head, &bytes)?;

@@ -7,7 +7,7 @@ use quorate_api::{Args, Kind, Reply};
 use super::{End, View, negatable, place_of, range_of};
 use crate::context::number;
 use crate::context::reading::ReadContext;
-use crate::context::stop::{Outcome, Stop};
+use crate::context::stop::{EarlyExit, Outcome};
 use crate::types::dictionary::reply;
 
 /// LLEN key.
@@ -53,14 +53,14 @@ struct Options {
 }
 
 impl Options {
-    fn parse(args: Args<'_>) -> Result<Self, Stop> {
+    fn parse(args: Args<'_>) -> Result<Self, EarlyExit> {
         let mut options = Self { rank: 1, count: None, compared_max: 0 };
         let mut rest = args.iter_from(3);
         while let Some(word) = rest.next() {
             let number = rest.next().ok_or_else(Reply::syntax)?;
             let positive = |name: &str| {
                 let number = number::parse(number).and_then(|number| u64::try_from(number).ok());
-                let wrong = || Stop::from(Reply::err(format!("{name} can't be negative")));
+                let wrong = || EarlyExit::from(Reply::err(format!("{name} can't be negative")));
                 number.ok_or_else(wrong)
             };
             if word.eq_ignore_ascii_case(b"RANK") {

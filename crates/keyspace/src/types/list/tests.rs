@@ -3,7 +3,7 @@
 
 use std::collections::VecDeque;
 
-use crate::testing::{Dice, TestKeyspace, audit, play};
+use crate::testing::{TestKeyspace, TestRng, audit, play};
 
 const WRONG_TYPE: &str = "(WrongType) Operation against a key holding the wrong kind of value";
 
@@ -115,14 +115,13 @@ fn lpos_searches_from_either_end() {
 }
 
 /// Runs one random command on both the list and its model, and compares the replies.
-fn step(play: &mut TestKeyspace, model: &mut VecDeque<String>, dice: &mut Dice, grows: bool) {
-    let value =
-        "v".repeat(1 + usize::try_from(dice.below(20)).unwrap()) + &dice.below(9).to_string();
-    let place = dice.below(model.len() as u64 + 1);
+fn step(play: &mut TestKeyspace, model: &mut VecDeque<String>, rng: &mut TestRng, grows: bool) {
+    let value = "v".repeat(1 + usize::try_from(rng.below(20)).unwrap()) + &rng.below(9).to_string();
+    let place = rng.below(model.len() as u64 + 1);
     let at = usize::try_from(place).unwrap();
     let said =
         |value: Option<String>| value.map_or("nil".to_owned(), |value| format!("\"{value}\""));
-    match dice.below(if grows { 9 } else { 14 }) {
+    match rng.below(if grows { 9 } else { 14 }) {
         0..=3 => {
             model.push_back(value.clone());
             assert_eq!(play.say(&format!("RPUSH l {value}")), model.len().to_string());
@@ -157,10 +156,10 @@ fn step(play: &mut TestKeyspace, model: &mut VecDeque<String>, dice: &mut Dice, 
 fn small_and_large_lists_match_a_model() {
     for seed in 0..4 {
         println!("seed {seed}");
-        let (mut play, mut dice) = (TestKeyspace::default(), Dice(seed));
+        let (mut play, mut rng) = (TestKeyspace::default(), TestRng(seed));
         let mut model = VecDeque::new();
         for number in 0..900 {
-            step(&mut play, &mut model, &mut dice, number < 400);
+            step(&mut play, &mut model, &mut rng, number < 400);
             if number % 50 == 0 {
                 let all: Vec<_> = model.iter().map(|value| format!("\"{value}\"")).collect();
                 assert_eq!(play.say("LRANGE l 0 -1"), format!("[{}]", all.join(" ")));

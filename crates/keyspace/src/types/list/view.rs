@@ -2,7 +2,7 @@
 
 use std::ops::ControlFlow;
 
-use quorate_engine::{EngineError, Found, Reader};
+use quorate_engine::{EngineError, FoundValue, Reader};
 
 use super::End;
 use crate::layout::codec::Decoder;
@@ -15,14 +15,14 @@ const ELEMENTS: u8 = 0;
 
 /// The metadata of a large list, which stores each element in a separate record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Spread {
+pub(super) struct LargeMeta {
     pub(super) object: u64,
     pub(super) count: u64,
     /// The position of element 0.
     pub(super) first: u64,
 }
 
-impl Spread {
+impl LargeMeta {
     pub(super) fn encode(&self) -> [[u8; 8]; 3] {
         [self.object, self.count, self.first].map(u64::to_be_bytes)
     }
@@ -50,7 +50,7 @@ impl Spread {
 #[derive(Clone, Copy)]
 pub(super) enum Form<'a> {
     Packed { bytes: &'a [u8], count: u64 },
-    Spread(Spread),
+    Spread(LargeMeta),
 }
 
 pub(crate) struct View<'a> {
@@ -63,7 +63,7 @@ impl<'a> View<'a> {
     pub(crate) fn of(reader: &'a dyn Reader, record: &'a Record<'_>) -> Result<Self, EngineError> {
         let bytes = record.payload();
         let form = if record.head().is_spread {
-            Form::Spread(Spread::decode(bytes)?)
+            Form::Spread(LargeMeta::decode(bytes)?)
         } else {
             Form::Packed { bytes, count: packed::count(bytes)? as u64 }
         };
@@ -82,11 +82,11 @@ impl<'a> View<'a> {
     }
 
     /// The element at `place`, which must exist.
-    pub(super) fn get(&self, place: u64) -> Result<Option<Found<'a>>, EngineError> {
+    pub(super) fn get(&self, place: u64) -> Result<Option<FoundValue<'a>>, EngineError> {
         match &self.form {
             Form::Packed { bytes, .. } => {
                 let nth = usize::try_from(place).unwrap_or(usize::MAX);
-                Ok(packed::elements(bytes).nth(nth).map(|element| Found::Small(element.name)))
+                Ok(packed::elements(bytes).nth(nth).map(|element| FoundValue::Small(element.name)))
             }
             Form::Spread(spread) => self.reader.get(spread.key(place.into()).as_slice()),
         }
@@ -130,7 +130,7 @@ impl<'a> View<'a> {
         &self,
         first: u64,
         count: u64,
-        visitor: &mut dyn FnMut(&Found<'_>) -> ControlFlow<()>,
+        visitor: &mut dyn FnMut(&FoundValue<'_>) -> ControlFlow<()>,
     ) -> Result<(), EngineError> {
         if count == 0 {
             return Ok(());
@@ -140,7 +140,7 @@ impl<'a> View<'a> {
                 let [first, count] =
                     [first, count].map(|it| usize::try_from(it).unwrap_or(usize::MAX));
                 for element in packed::elements(bytes).skip(first).take(count) {
-                    if visitor(&Found::Small(element.name)).is_break() {
+                    if visitor(&FoundValue::Small(element.name)).is_break() {
                         break;
                     }
                 }

@@ -11,12 +11,12 @@ use crate::context::applying::WriteContext;
 use crate::context::number;
 use crate::context::reading::ReadContext;
 use crate::context::stop::wrong_type;
-use crate::context::stop::{Outcome, Stop};
+use crate::context::stop::{EarlyExit, Outcome};
 use crate::layout::record::Record;
 use crate::types::dictionary::Dictionary;
-use crate::types::editing::Editing;
-use crate::types::gathered::Gathered;
-use crate::types::subtracted::Subtracted;
+use crate::types::editing::Editor;
+use crate::types::gathered::MemberBuffer;
+use crate::types::subtracted::ExcludedSets;
 
 /// How sets are combined.
 #[derive(Clone, Copy)]
@@ -40,16 +40,16 @@ impl Operation {
 }
 
 /// Receives members.
-type Take<'a> = &'a mut dyn FnMut(&[u8]) -> ControlFlow<()>;
+type MemberSink<'a> = &'a mut dyn FnMut(&[u8]) -> ControlFlow<()>;
 
 /// Adds the members of the result to `members`, in the order in which they are first encountered.
 fn gather(
     reader: &dyn Reader,
     records: &[Option<Record<'_>>],
     operation: Operation,
-    mut members: Gathered,
-) -> Result<Gathered, Stop> {
-    let add = |members: &mut Gathered, records| {
+    mut members: MemberBuffer,
+) -> Result<MemberBuffer, EarlyExit> {
+    let add = |members: &mut MemberBuffer, records| {
         operate(reader, records, operation, &mut |member| {
             members.push(member, 0.0);
             ControlFlow::Continue(())
@@ -73,7 +73,7 @@ fn operate(
     reader: &dyn Reader,
     records: &[Option<Record<'_>>],
     operation: Operation,
-    take: Take<'_>,
+    take: MemberSink<'_>,
 ) -> Result<(), EngineError> {
     let set = |record: Option<_>| record.map(|it| Dictionary::of(reader, it)).transpose();
     let mut sets: Vec<_> = records.iter().map(Option::as_ref).map(set).collect::<Result<_, _>>()?;
@@ -98,7 +98,7 @@ fn operate(
         }
         Operation::Subtract => {
             let Some((Some(first), others)) = sets.split_first() else { return Ok(()) };
-            let others = Subtracted::new(others.iter().flatten().collect(), first.len())?;
+            let others = ExcludedSets::new(others.iter().flatten().collect(), first.len())?;
             select(first, |member| others.has(member).map(|has| !has), take)
         }
     }
@@ -108,7 +108,7 @@ fn operate(
 fn select(
     first: &Dictionary<'_>,
     is_wanted: impl Fn(&[u8]) -> Result<bool, EngineError>,
-    take: Take<'_>,
+    take: MemberSink<'_>,
 ) -> Result<(), EngineError> {
     let mut failed = None;
     first.visit(&mut |member, _| match is_wanted(member) {
@@ -171,8 +171,8 @@ pub(super) fn store(on: &mut WriteContext<'_>, id: Id, args: Args<'_>) -> Outcom
     let mut members = gather(on.store.engine(), &records, Operation::of(id), on.gather())?;
     let place = on.place(args.at(1));
     let old = on.find_brief(&place)?;
-    let mut destination = Editing::new(on, place, old, Kind::Set);
+    let mut destination = Editor::new(on, place, old, Kind::Set);
     change::fill(on, &mut destination, &mut members)?;
     destination.close_result(on, id)?;
-    Ok::<_, Stop>(Reply::Int(i64::try_from(members.len()).unwrap_or(i64::MAX)))
+    Ok::<_, EarlyExit>(Reply::Int(i64::try_from(members.len()).unwrap_or(i64::MAX)))
 }

@@ -9,14 +9,14 @@ use crate::context::stop::Outcome;
 use crate::context::stop::wrong_type;
 use crate::store::chance::SplitMix;
 use crate::store::event::Event;
-use crate::types::editing::Editing;
-use crate::types::gathered::Gathered;
+use crate::types::editing::Editor;
+use crate::types::gathered::MemberBuffer;
 use crate::types::random;
 
 /// Adds a member; false when it already existed, which changes nothing.
 pub(crate) fn add(
     on: &mut WriteContext<'_>,
-    to: &mut Editing<'_>,
+    to: &mut Editor<'_>,
     member: &[u8],
 ) -> Result<bool, EngineError> {
     // Update the encoding before adding, because it decides how many members the compact form may
@@ -30,8 +30,8 @@ pub(crate) fn add(
 /// Adds distinct members to an empty set.
 pub(super) fn fill(
     on: &mut WriteContext<'_>,
-    set: &mut Editing<'_>,
-    members: &mut Gathered,
+    set: &mut Editor<'_>,
+    members: &mut MemberBuffer,
 ) -> Result<(), EngineError> {
     if members.iter().any(|(member, _)| number::parse(member).is_none()) {
         set.note_text();
@@ -41,7 +41,7 @@ pub(super) fn fill(
 
 /// SADD key member [member ...].
 pub(super) fn sadd(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
-    let mut set = Editing::open(on, args.at(1), Kind::Set)?;
+    let mut set = Editor::open(on, args.at(1), Kind::Set)?;
     let mut added = 0;
     for (nth, member) in args.iter_from(2).enumerate() {
         set.expect(on, nth, args.iter_from(2 + nth));
@@ -53,7 +53,7 @@ pub(super) fn sadd(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
 
 /// SREM key member [member ...].
 pub(super) fn srem(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
-    let mut set = Editing::open(on, args.at(1), Kind::Set)?;
+    let mut set = Editor::open(on, args.at(1), Kind::Set)?;
     let mut removed = 0;
     for (nth, member) in args.iter_from(2).enumerate() {
         set.expect(on, nth, args.iter_from(2 + nth));
@@ -66,7 +66,7 @@ pub(super) fn srem(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
 /// SMOVE source destination member.
 pub(super) fn smove(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
     let (from, to, member) = (args.at(1), args.at(2), args.at(3));
-    let mut source = Editing::open(on, from, Kind::Set)?;
+    let mut source = Editor::open(on, from, Kind::Set)?;
     let place = on.place(to);
     if source.len() > 0 && on.find(&place)?.is_some_and(|record| record.kind() != Kind::Set) {
         return Err(wrong_type());
@@ -78,7 +78,7 @@ pub(super) fn smove(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
         return Ok(Reply::Int(0));
     }
     source.close_as(on, Event::set("srem"))?;
-    let mut destination = Editing::open(on, to, Kind::Set)?;
+    let mut destination = Editor::open(on, to, Kind::Set)?;
     add(on, &mut destination, member)?;
     destination.close_as(on, Event::set("sadd"))?;
     Ok(Reply::Int(1))
@@ -95,7 +95,7 @@ pub(super) fn spop(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
             Some(count.ok_or_else(out_of_range)?)
         }
     };
-    let mut set = Editing::open(on, args.at(1), Kind::Set)?;
+    let mut set = Editor::open(on, args.at(1), Kind::Set)?;
     let mut chance = SplitMix::new(on.random());
     let reply = if let Some(count) = count {
         let popped = random::different(&set.dictionary(on), count, &mut chance)?;
@@ -111,7 +111,7 @@ pub(super) fn spop(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
 
 fn pop(
     on: &mut WriteContext<'_>,
-    set: &mut Editing<'_>,
+    set: &mut Editor<'_>,
     member: &[u8],
 ) -> Result<Reply, EngineError> {
     set.remove_found(on, member)?;

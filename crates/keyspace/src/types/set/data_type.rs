@@ -8,9 +8,9 @@ use quorate_rdb::{self as rdb, Piece};
 
 use crate::context::applying::WriteContext;
 use crate::context::reading::ReadContext;
-use crate::context::stop::{Outcome, Stop};
+use crate::context::stop::{EarlyExit, Outcome};
 use crate::layout::record::{Encoding, Record};
-use crate::types::data_type::{DataType, Read};
+use crate::types::data_type::{DataType, ReadResult};
 use crate::types::dictionary::Dictionary;
 use crate::types::pieces::Cursor;
 use crate::types::restoring::{Elements, Target};
@@ -45,7 +45,7 @@ fn next_piece(
     cursor: &mut Cursor,
     reader: &dyn Reader,
     record: &Record<'_>,
-) -> Read<Option<Piece>> {
+) -> ReadResult<Option<Piece>> {
     let all = cursor.by_name(reader, record)?;
     Ok(Some(Piece::Set(all.into_iter().map(|it| it.name).collect())))
 }
@@ -54,7 +54,7 @@ fn restore(
     on: &mut WriteContext<'_>,
     target: Target<'_>,
     elements: Elements<'_>,
-) -> Result<(), Stop> {
+) -> Result<(), EarlyExit> {
     let mut set = target.edit(on, elements)?;
     for name in elements.args.iter_from(elements.first).step_by(2) {
         super::add(on, &mut set, name)?;

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_api::{CommandId, OwnedArgs, Reply, command};
 
-use crate::testing::{Dice, TestKeyspace, audit, play, show};
+use crate::testing::{TestKeyspace, TestRng, audit, play, show};
 
 const WRONG_TYPE: &str = "(WrongType) Operation against a key holding the wrong kind of value";
 
@@ -102,12 +102,12 @@ fn object_encoding_answers_as_redis_does() {
 fn small_and_large_sets_match_a_model() {
     for seed in 0..4 {
         println!("seed {seed}");
-        let (mut play, mut dice) = (TestKeyspace::default(), Dice(seed));
+        let (mut play, mut rng) = (TestKeyspace::default(), TestRng(seed));
         let mut model: BTreeSet<String> = BTreeSet::new();
         for step in 0..1_200 {
             let grows = step < 600;
-            let member = format!("m{}", dice.below(400));
-            match dice.below(20) {
+            let member = format!("m{}", rng.below(400));
+            match rng.below(20) {
                 0 => {
                     let popped = play.say("SPOP s");
                     assert_eq!(popped == "nil", model.is_empty());

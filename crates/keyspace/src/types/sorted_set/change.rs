@@ -3,19 +3,19 @@
 
 use quorate_api::{Args, CommandId as Id, Kind, Reply};
 
-use super::members::Members;
+use super::members::ZsetEditor;
 use super::order::Direction;
-use super::request::{Preset, RangeKind, RangeRequest, Request};
+use super::request::{ImpliedOptions, RangeKind, RangeRequest, Request};
 use super::score;
 use super::slice::{Member, Slice};
 use crate::context::applying::WriteContext;
 use crate::context::number;
-use crate::context::patience::Patience;
+use crate::context::patience::BlockTimeout;
 use crate::context::stop::wrong_type;
-use crate::context::stop::{Outcome, Stop};
+use crate::context::stop::{EarlyExit, Outcome};
 use crate::types::dictionary::Dictionary;
-use crate::types::editing::Editing;
-use crate::types::gathered::Gathered;
+use crate::types::editing::Editor;
+use crate::types::gathered::MemberBuffer;
 
 /// The number of members as a reply.
 pub(super) fn length(count: usize) -> Reply {
@@ -35,7 +35,7 @@ struct AddOptions {
 }
 
 /// What happened to a member.
-enum Added {
+enum AddOutcome {
     /// The member was added.
     New,
     /// The member's score was changed.
@@ -48,7 +48,7 @@ enum Added {
 
 impl AddOptions {
     /// Parses the options; also returns the argument with the first score.
-    fn parse(args: Args<'_>, increments: bool) -> Result<(Self, usize), Stop> {
+    fn parse(args: Args<'_>, increments: bool) -> Result<(Self, usize), EarlyExit> {
         let mut options = Self { increments, ..Self::default() };
         let mut at = 2;
         for word in args.iter_from(at) {
@@ -85,19 +85,19 @@ impl AddOptions {
     fn add(
         &self,
         on: &mut WriteContext<'_>,
-        set: &mut Members<'_>,
+        set: &mut ZsetEditor<'_>,
         member: &[u8],
         mut score: f64,
-    ) -> Result<(Added, f64), Stop> {
+    ) -> Result<(AddOutcome, f64), EarlyExit> {
         let Some(old) = set.score(on, member)? else {
             if self.only_old {
-                return Ok((Added::Refused, score));
+                return Ok((AddOutcome::Refused, score));
             }
             set.put(on, member, None, score)?;
-            return Ok((Added::New, score));
+            return Ok((AddOutcome::New, score));
         };
         if self.only_new {
-            return Ok((Added::Refused, old));
+            return Ok((AddOutcome::Refused, old));
         }
         if self.increments {
             score += old;
@@ -106,13 +106,13 @@ impl AddOptions {
             }
         }
         if (self.only_less && score >= old) || (self.only_greater && score <= old) {
-            return Ok((Added::Refused, old));
+            return Ok((AddOutcome::Refused, old));
         }
         if score == old {
-            return Ok((Added::Same, old));
+            return Ok((AddOutcome::Same, old));
         }
         set.put(on, member, Some(old), score)?;
-        Ok((Added::Changed, score))
+        Ok((AddOutcome::Changed, score))
     }
 }
 
@@ -124,14 +124,14 @@ pub(super) fn zadd(on: &mut WriteContext<'_>, id: Id, args: Args<'_>) -> Outcome
     let first = score::parse_or_error(args.at(at))?;
     let others = args.iter_from(at + 2).step_by(2).map(score::parse_or_error);
     let scores = std::iter::once(first).chain(others.collect::<Result<Vec<_>, _>>()?);
-    let mut set = Members::open(on, args.at(1))?;
+    let mut set = ZsetEditor::open(on, args.at(1))?;
     let (mut added, mut changed, mut last) = (0, 0, Reply::Nil);
     for (nth, (score, member)) in scores.zip(args.iter_from(at + 1).step_by(2)).enumerate() {
         set.all().expect(on, nth, args.iter_from(at + 1 + 2 * nth).step_by(2));
         let (what, score) = options.add(on, &mut set, member, score)?;
-        last = if matches!(what, Added::Refused) { Reply::Nil } else { Reply::Double(score) };
-        added += i64::from(matches!(what, Added::New));
-        changed += i64::from(matches!(what, Added::Changed));
+        last = if matches!(what, AddOutcome::Refused) { Reply::Nil } else { Reply::Double(score) };
+        added += i64::from(matches!(what, AddOutcome::New));
+        changed += i64::from(matches!(what, AddOutcome::Changed));
     }
     set.close_as(on, if options.increments { "zincr" } else { "zadd" })?;
     Ok(match options {
@@ -150,7 +150,7 @@ pub(crate) fn adds_one(id: Id, args: Args<'_>) -> bool {
 
 /// ZREM key member [member ...].
 pub(super) fn zrem(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
-    let mut set = Members::open(on, args.at(1))?;
+    let mut set = ZsetEditor::open(on, args.at(1))?;
     let mut removed = 0;
     for member in args.iter_from(2) {
         if let Some(score) = set.score(on, member)? {
@@ -163,14 +163,14 @@ pub(super) fn zrem(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
 }
 
 /// The range in the arguments of a ZREMRANGEBY* command.
-pub(super) fn range(by: RangeKind, args: Args<'_>) -> Result<RangeRequest<'_>, Stop> {
+pub(super) fn range(by: RangeKind, args: Args<'_>) -> Result<RangeRequest<'_>, EarlyExit> {
     RangeRequest::parse(by, args.at(2), args.at(3))
 }
 
 /// ZREMRANGEBYRANK key start stop, ZREMRANGEBYSCORE and ZREMRANGEBYLEX key min max.
 pub(super) fn zremrange(on: &mut WriteContext<'_>, by: RangeKind, args: Args<'_>) -> Outcome {
     let wanted = range(by, args)?;
-    let mut set = Members::open(on, args.at(1))?;
+    let mut set = ZsetEditor::open(on, args.at(1))?;
     let slice = wanted.slice(&set.view(on), Direction::Up)?;
     let removed = set.take(on, &slice)?;
     let event = match by {
@@ -190,10 +190,10 @@ pub(super) fn pairs(members: Vec<Member>) -> Reply {
 
 fn pop(
     on: &mut WriteContext<'_>,
-    mut set: Members<'_>,
+    mut set: ZsetEditor<'_>,
     direction: Direction,
     count: u64,
-) -> Result<Vec<Member>, Stop> {
+) -> Result<Vec<Member>, EarlyExit> {
     let popped = set.take(on, &Slice::from_end(direction, 0, count))?;
     set.close_as(on, if direction == Direction::Up { "zpopmin" } else { "zpopmax" })?;
     Ok(popped)
@@ -212,7 +212,7 @@ pub(super) fn zpop(on: &mut WriteContext<'_>, direction: Direction, args: Args<'
             Some(count.ok_or_else(wrong)?)
         }
     };
-    let set = Members::open(on, args.at(1))?;
+    let set = ZsetEditor::open(on, args.at(1))?;
     let popped = pop(on, set, direction, count.unwrap_or(1))?;
     if count.is_some() {
         return Ok(pairs(popped));
@@ -223,7 +223,7 @@ pub(super) fn zpop(on: &mut WriteContext<'_>, direction: Direction, args: Args<'
 }
 
 /// A number of at least 1, or the error `wrong`.
-fn positive(text: &[u8], wrong: &'static str) -> Result<u64, Stop> {
+fn positive(text: &[u8], wrong: &'static str) -> Result<u64, EarlyExit> {
     let number = number::parse(text).and_then(|number| u64::try_from(number).ok());
     number.filter(|number| *number > 0).ok_or_else(|| Reply::err(wrong).into())
 }
@@ -231,9 +231,9 @@ fn positive(text: &[u8], wrong: &'static str) -> Result<u64, Stop> {
 /// BZPOPMIN, BZPOPMAX key [key ...] timeout.
 pub(super) fn bzpop(on: &mut WriteContext<'_>, direction: Direction, args: Args<'_>) -> Outcome {
     let keys = args.len() - 2;
-    Patience::of_seconds(args.at(keys + 1))?;
+    BlockTimeout::of_seconds(args.at(keys + 1))?;
     for key in args.iter_from(1).take(keys) {
-        let set = Members::open(on, key)?;
+        let set = ZsetEditor::open(on, key)?;
         if set.len() > 0 {
             let popped = pop(on, set, direction, 1)?;
             let flat = |(member, score): Member| [Reply::Bulk(member.into()), Reply::Double(score)];
@@ -246,7 +246,7 @@ pub(super) fn bzpop(on: &mut WriteContext<'_>, direction: Direction, args: Args<
 
 /// BZMPOP timeout numkeys key [key ...] <MIN | MAX> [COUNT count].
 pub(super) fn bzmpop(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
-    let patience = Patience::of_seconds(args.at(1));
+    let patience = BlockTimeout::of_seconds(args.at(1));
     // Errors in the other arguments are reported before an invalid timeout.
     if patience.is_err() {
         PopArgs::parse(2, args)?;
@@ -264,7 +264,7 @@ struct PopArgs {
 
 impl PopArgs {
     /// Parses the arguments from `first` on, which is the number of keys.
-    fn parse(first: usize, args: Args<'_>) -> Result<Self, Stop> {
+    fn parse(first: usize, args: Args<'_>) -> Result<Self, EarlyExit> {
         let keys = positive(args.at(first), "numkeys should be greater than 0")?;
         let keys = usize::try_from(keys).unwrap_or(usize::MAX);
         let mut rest = args.iter_from(keys.saturating_add(first + 1));
@@ -288,7 +288,7 @@ impl PopArgs {
 pub(super) fn zmpop(on: &mut WriteContext<'_>, first: usize, args: Args<'_>) -> Outcome {
     let PopArgs { keys, direction, count } = PopArgs::parse(first, args)?;
     for key in args.iter_from(first + 1).take(keys) {
-        let set = Members::open(on, key)?;
+        let set = ZsetEditor::open(on, key)?;
         if set.len() == 0 {
             continue;
         }
@@ -307,17 +307,17 @@ pub(super) fn store(
     on: &mut WriteContext<'_>,
     id: Id,
     key: &[u8],
-    mut members: Gathered,
+    mut members: MemberBuffer,
 ) -> Outcome {
-    let mut set = Members::instead(on, key)?;
+    let mut set = ZsetEditor::instead(on, key)?;
     set.fill(on, &mut members)?;
     set.close_result(on, id)?;
     Ok(length(members.len()))
 }
 
 /// The range in the arguments of ZRANGESTORE.
-pub(super) fn source(args: Args<'_>) -> Result<Request<'_>, Stop> {
-    let preset = Preset { at: 3, by: None, direction: None, may_have_scores: false };
+pub(super) fn source(args: Args<'_>) -> Result<Request<'_>, EarlyExit> {
+    let preset = ImpliedOptions { at: 3, by: None, direction: None, may_have_scores: false };
     Request::parse(args, preset)
 }
 
@@ -341,7 +341,7 @@ pub(super) fn zrangestore(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome 
 /// encoded score, as in KV.RESTORE.
 pub(crate) fn restore(
     on: &mut WriteContext<'_>,
-    collection: Editing<'_>,
+    collection: Editor<'_>,
     args: Args<'_>,
     first: usize,
 ) -> Outcome {
@@ -350,7 +350,7 @@ pub(crate) fn restore(
         let score = score::decode(score).ok().filter(|score| !score.is_nan());
         members.push((member, score.ok_or_else(Reply::syntax)?));
     }
-    let mut set = Members::of(collection);
+    let mut set = ZsetEditor::of(collection);
     for (member, score) in members {
         let old = set.score(on, member)?;
         set.put(on, member, old, score)?;

@@ -11,11 +11,11 @@ use crate::context::applying::WriteContext;
 use crate::context::number;
 use crate::context::reading::ReadContext;
 use crate::context::stop::wrong_type;
-use crate::context::stop::{Outcome, Stop};
+use crate::context::stop::{EarlyExit, Outcome};
 use crate::layout::record::Record;
 use crate::types::dictionary::{Dictionary, Form};
-use crate::types::gathered::Gathered;
-use crate::types::subtracted::Subtracted;
+use crate::types::gathered::MemberBuffer;
+use crate::types::subtracted::ExcludedSets;
 
 /// From this cluster format on, AGGREGATE supports COUNT.
 const COUNT_FORMAT: u64 = 3;
@@ -86,7 +86,7 @@ impl Command {
 }
 
 /// The number of keys.
-fn count_keys(args: Args<'_>, at: usize, name: &str) -> Result<usize, Stop> {
+fn count_keys(args: Args<'_>, at: usize, name: &str) -> Result<usize, EarlyExit> {
     let count = number::parse_or_error(args.at(at))?;
     if count < 1 {
         let name = name.to_lowercase();
@@ -114,7 +114,7 @@ impl Options {
         command: &Command,
         keys: usize,
         knows_count: bool,
-    ) -> Result<Self, Stop> {
+    ) -> Result<Self, EarlyExit> {
         let mut options = Self {
             weights: vec![1.0; keys],
             aggregate: Aggregate::default(),
@@ -204,7 +204,7 @@ impl<'a> Source<'a> {
 fn union(
     sources: &[Source<'_>],
     aggregate: Aggregate,
-    members: &mut Gathered,
+    members: &mut MemberBuffer,
 ) -> Result<(), EngineError> {
     let join = |one, other| aggregate.of(one, other);
     for source in sources {
@@ -221,7 +221,7 @@ fn union(
 fn inter(
     sources: &[Source<'_>],
     options: &Options,
-    members: &mut Gathered,
+    members: &mut MemberBuffer,
 ) -> Result<(), EngineError> {
     let Some((first, others)) = sources.split_first() else { return Ok(()) };
     first.each(&mut |member, score| {
@@ -236,9 +236,10 @@ fn inter(
     })
 }
 
-fn diff(sources: &[Source<'_>], members: &mut Gathered) -> Result<(), EngineError> {
+fn diff(sources: &[Source<'_>], members: &mut MemberBuffer) -> Result<(), EngineError> {
     let Some((first, others)) = sources.split_first() else { return Ok(()) };
-    let others = Subtracted::new(others.iter().map(|other| &other.all).collect(), first.all.len())?;
+    let others =
+        ExcludedSets::new(others.iter().map(|other| &other.all).collect(), first.all.len())?;
     first.each(&mut |member, score| {
         if !others.has(member)? {
             members.push(member, score);
@@ -253,8 +254,8 @@ fn combine(
     records: &[Option<Record<'_>>],
     operation: Operation,
     options: &Options,
-    mut members: Gathered,
-) -> Result<Gathered, Stop> {
+    mut members: MemberBuffer,
+) -> Result<MemberBuffer, EarlyExit> {
     let sources = records.iter().zip(&options.weights);
     let mut sources = sources
         .map(|(record, weight)| Source::new(reader, record.as_ref(), *weight, options.aggregate))
@@ -275,7 +276,7 @@ fn combine(
 fn records<'r>(
     keys: impl Iterator<Item = impl AsRef<[u8]>>,
     mut find: impl FnMut(&[u8]) -> Result<Option<Record<'r>>, EngineError>,
-) -> Result<Vec<Option<Record<'r>>>, Stop> {
+) -> Result<Vec<Option<Record<'r>>>, EarlyExit> {
     keys.map(|key| match find(key.as_ref())? {
         Some(record) if !matches!(record.kind(), Kind::Zset | Kind::Set) => Err(wrong_type()),
         found => Ok(found),

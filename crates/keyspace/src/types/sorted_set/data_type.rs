@@ -6,9 +6,9 @@ use quorate_rdb::{self as rdb, Field, Piece};
 use super::{change, order, read, score};
 use crate::context::applying::WriteContext;
 use crate::context::reading::ReadContext;
-use crate::context::stop::{Outcome, Stop};
+use crate::context::stop::{EarlyExit, Outcome};
 use crate::layout::record::{Encoding, Record};
-use crate::types::data_type::{DataType, Read};
+use crate::types::data_type::{DataType, ReadResult};
 use crate::types::dictionary::Dictionary;
 use crate::types::pieces::Cursor;
 use crate::types::restoring::{Elements, Target};
@@ -37,17 +37,17 @@ fn next_piece(
     cursor: &mut Cursor,
     reader: &dyn Reader,
     record: &Record<'_>,
-) -> Read<Option<Piece>> {
+) -> ReadResult<Option<Piece>> {
     let member = |it: Field| Ok((it.name, score::decode(&it.value)?));
     let all = cursor.by_name(reader, record)?.into_iter().map(member);
-    Ok(Some(Piece::Zset(all.collect::<Read<_>>()?)))
+    Ok(Some(Piece::Zset(all.collect::<ReadResult<_>>()?)))
 }
 
 fn restore(
     on: &mut WriteContext<'_>,
     target: Target<'_>,
     elements: Elements<'_>,
-) -> Result<(), Stop> {
+) -> Result<(), EarlyExit> {
     let set = target.edit(on, elements)?;
     change::restore(on, set, elements.args, elements.first).map(drop)
 }

@@ -5,14 +5,14 @@ use std::ops::ControlFlow;
 
 use quorate_engine::EngineError;
 
-use super::known_fences::KnownFences;
+use super::known_fences::FenceCache;
 use super::order::{
-    Direction, END, Fence, Order, START, STRETCH_MAX, fence_key, member_key, place, place_in,
+    Direction, END, Fence, START, STRETCH_MAX, ScoreIndex, fence_key, member_key, place, place_in,
 };
 use crate::context::applying::WriteContext;
 use crate::layout::space::damaged;
-use crate::types::dictionary::Spread;
-use crate::types::gathered::Gathered;
+use crate::types::dictionary::LargeMeta;
+use crate::types::gathered::MemberBuffer;
 
 /// The number of members in the first part when a stretch (the members from one fence to the next)
 /// is divided.
@@ -29,7 +29,7 @@ pub(crate) const FENCES_MAX: u32 = if cfg!(test) { 4 } else { 256 };
 /// Adds a member. `set` must already count it.
 pub(super) fn enter(
     on: &mut WriteContext<'_>,
-    (set, known): (&mut Spread, &mut KnownFences),
+    (set, known): (&mut LargeMeta, &mut FenceCache),
     score: f64,
     member: &[u8],
 ) -> Result<(), EngineError> {
@@ -46,7 +46,7 @@ pub(super) fn enter(
 /// Adds one to the number of members after this fence, which was `count` until now.
 fn count_one_more(
     on: &mut WriteContext<'_>,
-    (set, known): (&mut Spread, &mut KnownFences),
+    (set, known): (&mut LargeMeta, &mut FenceCache),
     (fence, count): &Fence,
 ) -> Result<(), EngineError> {
     let (place, count) = (place_in(fence), count + 1);
@@ -71,14 +71,14 @@ fn count_one_more(
 /// the top one has few enough.
 fn divide_above(
     on: &mut WriteContext<'_>,
-    (set, known): (&mut Spread, &mut KnownFences),
+    (set, known): (&mut LargeMeta, &mut FenceCache),
     place: &[u8],
 ) -> Result<(), EngineError> {
     if set.fences <= FENCES_MAX || on.store.format() < LEVELS_FORMAT {
         return Ok(());
     }
     for level in 1.. {
-        let order = Order { reader: on.store.engine(), set };
+        let order = ScoreIndex { reader: on.store.engine(), set };
         let (mut from, mut to) = (START.to_vec(), END.to_vec());
         if level <= set.top_level {
             from = place_in(&known.fence_of(on, set, level, place)?.0).to_vec();
@@ -92,7 +92,7 @@ fn divide_above(
                 },
             )?;
         }
-        let mut stretches = Stretches::default();
+        let mut stretches = LevelBuilder::default();
         order.fences(level - 1, [&from, &to], Direction::Up, &mut |fence, count| {
             stretches.add(fence, count);
             ControlFlow::Continue(())
@@ -111,13 +111,13 @@ fn divide_above(
 
 /// Gathers neighbouring fences into stretches of the level above.
 #[derive(Default)]
-struct Stretches {
+struct LevelBuilder {
     /// The position in the score index at which each stretch begins, and its number of members.
     parts: Vec<(Vec<u8>, u64)>,
     fences: u32,
 }
 
-impl Stretches {
+impl LevelBuilder {
     const HALF: u32 = FENCES_MAX / 2;
 
     fn add(&mut self, fence: &[u8], count: u64) {
@@ -151,8 +151,8 @@ impl Stretches {
 /// so the command would have to be applied as one long entry.
 pub(super) fn fill(
     on: &mut WriteContext<'_>,
-    (set, known): (&mut Spread, &mut KnownFences),
-    members: &Gathered,
+    (set, known): (&mut LargeMeta, &mut FenceCache),
+    members: &MemberBuffer,
 ) -> Result<(), EngineError> {
     for (member, score) in members.iter() {
         on.store.put_copy(member_key(set, score, member).as_slice(), b"")?;
@@ -160,7 +160,7 @@ pub(super) fn fill(
     if set.count <= STRETCH_MAX {
         return Ok(());
     }
-    let mut above = Stretches::default();
+    let mut above = LevelBuilder::default();
     for (before, (member, score)) in members.iter().enumerate().step_by(CUT_LEN) {
         let fence = if before == 0 { START.to_vec() } else { place(score, member) };
         let left = (members.len() - before) as u64;
@@ -186,12 +186,12 @@ pub(super) fn fill(
 /// Divides the stretch after `fence`, which has this many members, into two.
 fn cut(
     on: &mut WriteContext<'_>,
-    (set, known): (&mut Spread, &mut KnownFences),
+    (set, known): (&mut LargeMeta, &mut FenceCache),
     fence: &[u8],
     count: u64,
 ) -> Result<(), EngineError> {
     let (below, mut left, mut middle) = (count / 2, count / 2, None);
-    let order = Order { reader: on.store.engine(), set };
+    let order = ScoreIndex { reader: on.store.engine(), set };
     order.walk([fence, END], Direction::Up, &mut |place| {
         if left == 0 {
             middle = Some(place.to_vec());
@@ -210,7 +210,7 @@ fn cut(
 /// Removes a member. `set` must no longer count it.
 pub(super) fn leave(
     on: &mut WriteContext<'_>,
-    (set, known): (&mut Spread, &mut KnownFences),
+    (set, known): (&mut LargeMeta, &mut FenceCache),
     score: f64,
     member: &[u8],
 ) -> Result<(), EngineError> {
@@ -226,7 +226,7 @@ pub(super) fn leave(
 /// Subtracts one from the number of members after this fence, which was `count` until now.
 fn count_one_less(
     on: &mut WriteContext<'_>,
-    (set, known): (&mut Spread, &mut KnownFences),
+    (set, known): (&mut LargeMeta, &mut FenceCache),
     (fence, count): &Fence,
 ) -> Result<(), EngineError> {
     // An empty stretch keeps its fence as long as the level above has a fence at the same position.
@@ -260,7 +260,7 @@ fn count_one_less(
 /// Gives a member another score.
 pub(super) fn shift(
     on: &mut WriteContext<'_>,
-    (set, known): (&mut Spread, &mut KnownFences),
+    (set, known): (&mut LargeMeta, &mut FenceCache),
     [old, new]: [f64; 2],
     member: &[u8],
 ) -> Result<(), EngineError> {

@@ -11,10 +11,10 @@ use std::ops::{Bound, ControlFlow};
 
 use quorate_engine::EngineError;
 
-use super::order::{Direction, END, Fence, Order, START, fence_key};
+use super::order::{Direction, END, Fence, START, ScoreIndex, fence_key};
 use crate::context::applying::WriteContext;
 use crate::layout::space::{KeyBuf, damaged};
-use crate::types::dictionary::Spread;
+use crate::types::dictionary::LargeMeta;
 
 /// With fewer searches than this, loading all fences into memory is not worthwhile.
 const SEARCHES_MIN: u64 = 16;
@@ -24,13 +24,13 @@ const COPY_BYTES_MAX: usize = 8 * 1024 * 1024;
 
 /// Looks up and changes fences. Every change must go through this type, or its copy would be stale.
 #[derive(Default)]
-pub(super) struct KnownFences {
+pub(super) struct FenceCache {
     searches: u64,
-    copy: Copied,
+    copy: CacheState,
 }
 
 #[derive(Default)]
-enum Copied {
+enum CacheState {
     #[default]
     NotYet,
     /// The count of every fence, by its key.
@@ -38,23 +38,23 @@ enum Copied {
     TooLarge,
 }
 
-impl KnownFences {
+impl FenceCache {
     /// Returns the last fence of `level` at or before the index position `place`.
     pub(super) fn fence_of(
         &mut self,
         on: &WriteContext<'_>,
-        set: &Spread,
+        set: &LargeMeta,
         level: u8,
         place: &[u8],
     ) -> Result<Fence, EngineError> {
-        let order = Order { reader: on.store.engine(), set };
+        let order = ScoreIndex { reader: on.store.engine(), set };
         self.searches += 1;
-        if matches!(self.copy, Copied::NotYet)
+        if matches!(self.copy, CacheState::NotYet)
             && self.searches > SEARCHES_MIN + u64::from(set.fences)
         {
             self.copy = copy_of(order)?;
         }
-        let Copied::Whole(all) = &self.copy else { return order.fence_of(level, place) };
+        let CacheState::Whole(all) = &self.copy else { return order.fence_of(level, place) };
         let (first, last) = (fence_key(set, level, START), fence_key(set, level, place));
         let bounds = (Bound::Included(first.as_slice()), Bound::Included(last.as_slice()));
         let found = all.range::<[u8], _>(bounds).next_back();
@@ -71,7 +71,7 @@ impl KnownFences {
         key: &KeyBuf,
         count: u64,
     ) -> Result<(), EngineError> {
-        if let Copied::Whole(all) = &mut self.copy {
+        if let CacheState::Whole(all) = &mut self.copy {
             all.insert(key.as_slice().to_vec(), count);
         }
         on.store.put_copy(key.as_slice(), &count.to_be_bytes())
@@ -82,14 +82,14 @@ impl KnownFences {
         on: &mut WriteContext<'_>,
         key: &KeyBuf,
     ) -> Result<(), EngineError> {
-        if let Copied::Whole(all) = &mut self.copy {
+        if let CacheState::Whole(all) = &mut self.copy {
             all.remove(key.as_slice());
         }
         on.store.delete(key.as_slice())
     }
 }
 
-fn copy_of(order: Order<'_>) -> Result<Copied, EngineError> {
+fn copy_of(order: ScoreIndex<'_>) -> Result<CacheState, EngineError> {
     let (mut all, mut bytes) = (BTreeMap::new(), 0);
     for level in 0..=order.set.top_level {
         order.fences(level, [START, END], Direction::Up, &mut |place, count| {
@@ -98,5 +98,5 @@ fn copy_of(order: Order<'_>) -> Result<Copied, EngineError> {
             if bytes > COPY_BYTES_MAX { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
         })?;
     }
-    Ok(if bytes > COPY_BYTES_MAX { Copied::TooLarge } else { Copied::Whole(all) })
+    Ok(if bytes > COPY_BYTES_MAX { CacheState::TooLarge } else { CacheState::Whole(all) })
 }

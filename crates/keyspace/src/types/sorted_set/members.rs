@@ -3,43 +3,43 @@
 use quorate_api::{CommandId, Kind};
 use quorate_engine::EngineError;
 
-use super::known_fences::KnownFences;
+use super::known_fences::FenceCache;
 use super::slice::{Member, Slice};
 use super::{fences, score};
 use crate::context::applying::WriteContext;
-use crate::context::stop::Stop;
+use crate::context::stop::EarlyExit;
 use crate::store::event::Event;
 use crate::types::dictionary::Dictionary;
-use crate::types::editing::{Editing, Form};
-use crate::types::gathered::Gathered;
+use crate::types::editing::{Editor, Form};
+use crate::types::gathered::MemberBuffer;
 use crate::types::packed;
 
-pub(super) struct Members<'k> {
-    all: Editing<'k>,
-    fences: KnownFences,
+pub(super) struct ZsetEditor<'k> {
+    all: Editor<'k>,
+    fences: FenceCache,
 }
 
-impl<'k> Members<'k> {
+impl<'k> ZsetEditor<'k> {
     /// Opens the sorted set at `key`. A missing key gives an empty set, and a key of another type
     /// gives the WRONGTYPE error.
-    pub(super) fn open(on: &mut WriteContext<'_>, key: &'k [u8]) -> Result<Self, Stop> {
-        Editing::open(on, key, Kind::Zset).map(Self::of)
+    pub(super) fn open(on: &mut WriteContext<'_>, key: &'k [u8]) -> Result<Self, EarlyExit> {
+        Editor::open(on, key, Kind::Zset).map(Self::of)
     }
 
     /// The members of this collection.
-    pub(super) fn of(all: Editing<'k>) -> Self {
-        Self { all, fences: KnownFences::default() }
+    pub(super) fn of(all: Editor<'k>) -> Self {
+        Self { all, fences: FenceCache::default() }
     }
 
     /// An empty sorted set that will replace whatever is at `key`.
     pub(super) fn instead(on: &mut WriteContext<'_>, key: &'k [u8]) -> Result<Self, EngineError> {
         let place = on.place(key);
         let old = on.find_brief(&place)?;
-        Ok(Self::of(Editing::new(on, place, old, Kind::Zset)))
+        Ok(Self::of(Editor::new(on, place, old, Kind::Zset)))
     }
 
     /// The members by name.
-    pub(super) fn all(&self) -> &Editing<'k> {
+    pub(super) fn all(&self) -> &Editor<'k> {
         &self.all
     }
 
@@ -92,7 +92,7 @@ impl<'k> Members<'k> {
     pub(super) fn fill(
         &mut self,
         on: &mut WriteContext<'_>,
-        members: &mut Gathered,
+        members: &mut MemberBuffer,
     ) -> Result<(), EngineError> {
         if members.len() <= packed::ELEMENTS_MAX {
             members.sort_by_score();

@@ -21,12 +21,12 @@
 
 use std::ops::ControlFlow;
 
-use quorate_engine::{EngineError, Found, Reader};
+use quorate_engine::{EngineError, FoundValue, Reader};
 
 use super::score;
 use crate::layout::record::Record;
 use crate::layout::space::{self, KeyBuf, damaged};
-use crate::types::dictionary::Spread;
+use crate::types::dictionary::LargeMeta;
 
 /// The tag of the score index records, among all records of a sorted set.
 const MEMBERS: u8 = 1;
@@ -64,28 +64,28 @@ pub(super) fn member_at(place: &[u8]) -> Option<(f64, &[u8])> {
     Some((score::disordered(u64::from_be_bytes(*score)), member))
 }
 
-fn key(set: &Spread, tag: u8, place: &[u8]) -> KeyBuf {
+fn key(set: &LargeMeta, tag: u8, place: &[u8]) -> KeyBuf {
     let mut key = space::sub(set.object, &[tag]);
     key.push(place);
     key
 }
 
 /// Returns the key of a member's record in the score index.
-pub(super) fn member_key(set: &Spread, score: f64, member: &[u8]) -> KeyBuf {
+pub(super) fn member_key(set: &LargeMeta, score: f64, member: &[u8]) -> KeyBuf {
     let mut key = key(set, MEMBERS, &score::ordered(score).to_be_bytes());
     key.push(member);
     key
 }
 
 /// The key of a fence.
-pub(super) fn fence_key(set: &Spread, level: u8, place: &[u8]) -> KeyBuf {
+pub(super) fn fence_key(set: &LargeMeta, level: u8, place: &[u8]) -> KeyBuf {
     key(set, FENCES + level, place)
 }
 
 /// Returns the record tags of the score index, each with the number of such records in this large
 /// set. The fences of upper levels are too few to matter.
 pub(crate) fn records_beside(record: &Record<'_>) -> Result<[(u8, u64); 2], EngineError> {
-    let set = Spread::decode(record.payload())?;
+    let set = LargeMeta::decode(record.payload())?;
     Ok([(MEMBERS, set.count), (FENCES, set.fences.into())])
 }
 
@@ -98,17 +98,17 @@ pub(super) fn place_in(key: &KeyBuf) -> &[u8] {
 pub(super) type Fence = (KeyBuf, u64);
 
 /// Receives index positions, each with its record's value; `Break` ends the visit.
-type Visitor<'a> = &'a mut dyn FnMut(&[u8], &Found<'_>) -> ControlFlow<()>;
+type Visitor<'a> = &'a mut dyn FnMut(&[u8], &FoundValue<'_>) -> ControlFlow<()>;
 
 /// A reader for the score index of one sorted set.
 #[derive(Clone, Copy)]
-pub(super) struct Order<'a> {
+pub(super) struct ScoreIndex<'a> {
     pub(super) reader: &'a dyn Reader,
-    pub(super) set: &'a Spread,
+    pub(super) set: &'a LargeMeta,
 }
 
 /// The part of the score index between two adjacent fences.
-struct Stretch {
+struct IndexSpan {
     from: Vec<u8>,
     to: Vec<u8>,
     /// The number of members before the stretch.
@@ -117,7 +117,7 @@ struct Stretch {
     count: u64,
 }
 
-impl Order<'_> {
+impl ScoreIndex<'_> {
     fn visit(
         &self,
         tag: u8,
@@ -197,7 +197,7 @@ impl Order<'_> {
     /// Returns the index position of the member with this rank, which must exist.
     pub(super) fn nth(&self, rank: u64) -> Result<Vec<u8>, EngineError> {
         let all =
-            Stretch { from: START.to_vec(), to: END.to_vec(), rank: 0, count: self.set.count };
+            IndexSpan { from: START.to_vec(), to: END.to_vec(), rank: 0, count: self.set.count };
         let narrow = |outer, level| self.stretch(level, &outer, rank);
         let stretch = (0..self.levels()).rev().try_fold(all, narrow)?;
         let between = [stretch.from.as_slice(), stretch.to.as_slice()];
@@ -221,9 +221,9 @@ impl Order<'_> {
 
     /// The stretch of `level` within `outer` that has the member of this rank; searched from the
     /// nearer end.
-    fn stretch(&self, level: u8, outer: &Stretch, rank: u64) -> Result<Stretch, EngineError> {
+    fn stretch(&self, level: u8, outer: &IndexSpan, rank: u64) -> Result<IndexSpan, EngineError> {
         let between = [outer.from.as_slice(), outer.to.as_slice()];
-        let mut found: Option<Stretch> = None;
+        let mut found: Option<IndexSpan> = None;
         if rank < outer.rank + outer.count / 2 {
             let mut before = outer.rank;
             self.fences(level, between, Direction::Up, &mut |fence, count| {
@@ -233,7 +233,7 @@ impl Order<'_> {
                 }
                 if rank < before + count {
                     let (from, to) = (fence.to_vec(), outer.to.clone());
-                    found = Some(Stretch { from, to, rank: before, count });
+                    found = Some(IndexSpan { from, to, rank: before, count });
                 }
                 before += count;
                 ControlFlow::Continue(())
@@ -246,7 +246,7 @@ impl Order<'_> {
                 if rank < before {
                     return ControlFlow::Continue(());
                 }
-                found = Some(Stretch { from: fence.to_vec(), to: next, rank: before, count });
+                found = Some(IndexSpan { from: fence.to_vec(), to: next, rank: before, count });
                 ControlFlow::Break(())
             })?;
         }

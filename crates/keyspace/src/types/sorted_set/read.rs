@@ -5,19 +5,19 @@ use quorate_api::{Args, CommandId as Id, Kind, Reply, double};
 use quorate_engine::EngineError;
 
 use super::order::{self, Direction};
-use super::request::{Preset, RangeKind, RangeRequest, Request};
+use super::request::{ImpliedOptions, RangeKind, RangeRequest, Request};
 use super::slice::{self, Slice};
 use super::{change, score};
 use crate::context::number;
 use crate::context::reading::ReadContext;
-use crate::context::stop::{Outcome, Stop, wrong_arity};
+use crate::context::stop::{EarlyExit, Outcome, wrong_arity};
 use crate::layout::record::Record;
 use crate::store::chance::SplitMix;
 use crate::types::dictionary::Dictionary;
 use crate::types::random;
 use crate::types::scan;
 
-fn find<'a>(on: &ReadContext<'a>, args: Args<'_>) -> Result<Option<Record<'a>>, Stop> {
+fn find<'a>(on: &ReadContext<'a>, args: Args<'_>) -> Result<Option<Record<'a>>, EarlyExit> {
     on.find_kind(args.at(1), Kind::Zset)
 }
 
@@ -93,7 +93,8 @@ pub(super) fn zrange(on: &ReadContext<'_>, id: Id, args: Args<'_>) -> Outcome {
         Id::Zrevrangebylex => (Some(RangeKind::Name), Some(Direction::Down)),
         _ => (None, None),
     };
-    let request = Request::parse(args, Preset { at: 2, by, direction, may_have_scores: true })?;
+    let request =
+        Request::parse(args, ImpliedOptions { at: 2, by, direction, may_have_scores: true })?;
     let (mut members, mut pairs) = (Vec::new(), Vec::new());
     if let Some(record) = find(on, args)? {
         let set = Dictionary::of(on.reader, &record)?;

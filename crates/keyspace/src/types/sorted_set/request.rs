@@ -7,7 +7,7 @@ use super::order::{self, Direction, END, START};
 use super::score;
 use super::slice::Slice;
 use crate::context::number;
-use crate::context::stop::Stop;
+use crate::context::stop::EarlyExit;
 use crate::types::dictionary::Dictionary;
 
 /// How members are selected.
@@ -93,7 +93,7 @@ fn name_bound(text: &[u8], is_upper: bool) -> Option<Bound<'_>> {
 
 impl<'a> RangeRequest<'a> {
     /// The range from `low` to `high`.
-    pub(super) fn parse(by: RangeKind, low: &'a [u8], high: &'a [u8]) -> Result<Self, Stop> {
+    pub(super) fn parse(by: RangeKind, low: &'a [u8], high: &'a [u8]) -> Result<Self, EarlyExit> {
         let pair = |low: Option<_>, high: Option<_>| Some([low?, high?]);
         match by {
             RangeKind::Rank => {
@@ -167,7 +167,7 @@ pub(super) struct Request<'a> {
 
 /// The range options that a command's name already implies.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Preset {
+pub(super) struct ImpliedOptions {
     /// The argument with the start of the range.
     pub(super) at: usize,
     /// How members are selected. With `None`, an option decides, and the default is by rank.
@@ -180,8 +180,8 @@ pub(super) struct Preset {
 
 impl<'a> Request<'a> {
     /// Parses the range and the options after it.
-    pub(super) fn parse(args: Args<'a>, preset: Preset) -> Result<Self, Stop> {
-        let Preset { at, mut by, mut direction, may_have_scores } = preset;
+    pub(super) fn parse(args: Args<'a>, preset: ImpliedOptions) -> Result<Self, EarlyExit> {
+        let ImpliedOptions { at, mut by, mut direction, may_have_scores } = preset;
         let (may_choose, may_turn) = (by.is_none(), direction.is_none());
         let (mut offset, mut limit, mut with_scores) = (0, -1, false);
         let mut rest = args.iter_from(at + 2);

@@ -5,7 +5,7 @@ use quorate_api::Reply;
 use quorate_engine::EngineError;
 
 use crate::context::long_double::LongDouble;
-use crate::context::stop::Stop;
+use crate::context::stop::EarlyExit;
 use crate::layout::space::damaged;
 
 /// The sign of a double.
@@ -46,14 +46,14 @@ pub(crate) fn decode(value: &[u8]) -> Result<f64, EngineError> {
 }
 
 /// The result of parsing a floating-point number.
-struct Read {
+struct ParsedFloat {
     number: f64,
     /// The number overflowed to infinity or underflowed to 0.
     is_out_of_range: bool,
 }
 
 /// Parses all of `text` as C's `strtod` does, but refuses NaN.
-fn read(text: &[u8]) -> Option<Read> {
+fn read(text: &[u8]) -> Option<ParsedFloat> {
     let (is_negative, digits) = match text {
         [b'-', rest @ ..] => (true, rest),
         [b'+', rest @ ..] | rest => (false, rest),
@@ -75,7 +75,7 @@ fn read(text: &[u8]) -> Option<Read> {
         }
     };
     let number = if is_negative { -magnitude } else { magnitude };
-    (!number.is_nan()).then_some(Read { number, is_out_of_range })
+    (!number.is_nan()).then_some(ParsedFloat { number, is_out_of_range })
 }
 
 /// Parses a score; `None` if `text` is not a valid one.
@@ -90,16 +90,16 @@ pub(super) fn parse(text: &[u8]) -> Option<f64> {
 }
 
 /// As [`parse`], but returns Redis' error reply for an invalid score.
-pub(super) fn parse_or_error(text: &[u8]) -> Result<f64, Stop> {
+pub(super) fn parse_or_error(text: &[u8]) -> Result<f64, EarlyExit> {
     parse(text).ok_or_else(|| Reply::err("value is not a valid float").into())
 }
 
 /// Parses leniently, as Redis does in some places: an empty text is 0, leading blanks are skipped,
 /// and a zero byte ends the text.
-fn read_loosely(text: &[u8]) -> Option<Read> {
+fn read_loosely(text: &[u8]) -> Option<ParsedFloat> {
     let text = text.split(|byte| *byte == 0).next().unwrap_or_default();
     if text.is_empty() {
-        return Some(Read { number: 0.0, is_out_of_range: false });
+        return Some(ParsedFloat { number: 0.0, is_out_of_range: false });
     }
     let is_blank = |byte: &u8| matches!(byte, b' ' | b'\t'..=b'\r');
     let blanks = text.iter().take_while(|byte| is_blank(byte)).count();

@@ -4,7 +4,7 @@ use std::ops::ControlFlow;
 
 use quorate_engine::EngineError;
 
-use super::order::{self, Direction, END, Order, START, STRETCH_MAX};
+use super::order::{self, Direction, END, START, STRETCH_MAX, ScoreIndex};
 use super::score;
 use crate::layout::space::damaged;
 use crate::types::dictionary::{Dictionary, Form};
@@ -74,14 +74,14 @@ impl Slice {
                 Ok(())
             }
             Form::Spread(spread) => {
-                self.visit_order(&Order { reader: set.reader(), set: spread }, receive)
+                self.visit_order(&ScoreIndex { reader: set.reader(), set: spread }, receive)
             }
         }
     }
 
     fn visit_order(
         &self,
-        order: &Order<'_>,
+        order: &ScoreIndex<'_>,
         receive: &mut dyn FnMut(&[u8], f64) -> ControlFlow<()>,
     ) -> Result<(), EngineError> {
         let ([mut from, mut to], mut skip) = (self.between.clone(), self.skip);
@@ -130,7 +130,7 @@ impl Slice {
         let inside = if from.as_slice() == START && to.as_slice() == END {
             spread.count
         } else {
-            let order = Order { reader: set.reader(), set: spread };
+            let order = ScoreIndex { reader: set.reader(), set: spread };
             order.fenced([from, to], self.skip.saturating_add(MUCH))?
         };
         Ok(inside.saturating_sub(self.skip).min(self.take))
@@ -167,6 +167,6 @@ fn is_before(member: &[u8], score: f64, place: &[u8]) -> bool {
 pub(super) fn count(set: &Dictionary<'_>, [from, to]: [&[u8]; 2]) -> Result<u64, EngineError> {
     match &set.form {
         Form::Packed { bytes, .. } => Ok(small(bytes, [from, to])?.len() as u64),
-        Form::Spread(spread) => Order { reader: set.reader(), set: spread }.count([from, to]),
+        Form::Spread(spread) => ScoreIndex { reader: set.reader(), set: spread }.count([from, to]),
     }
 }

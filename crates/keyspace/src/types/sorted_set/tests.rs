@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use quorate_api::{Reply, double};
 
-use crate::testing::{Dice, TestKeyspace, audit, play, show};
+use crate::testing::{TestKeyspace, TestRng, audit, play, show};
 
 const NO_FLOAT: &str = "(Err) value is not a valid float";
 const NO_RANGE: &str = "(Err) min or max is not a float";
@@ -306,14 +306,14 @@ impl Model {
     }
 
     /// Compares the replies to some random queries with the model.
-    fn check(&self, play: &mut TestKeyspace, dice: &mut Dice) {
+    fn check(&self, play: &mut TestKeyspace, rng: &mut TestRng) {
         let all = self.sorted();
         assert_eq!(play.say("ZCARD z"), all.len().to_string());
         assert_eq!(play.say("ZRANGE z 0 -1 WITHSCORES"), Self::list(&all));
         if all.is_empty() {
             return;
         }
-        let mut any = || usize::try_from(dice.below(all.len() as u64)).unwrap();
+        let mut any = || usize::try_from(rng.below(all.len() as u64)).unwrap();
         for _ in 0..5 {
             let (one, other) = (any(), any());
             let (first, last) = (one.min(other), one.max(other));
@@ -347,18 +347,18 @@ impl Model {
 }
 
 /// Lets a sorted set grow to `members` members and shrink to nothing, with scores from `score`.
-fn live(seed: u64, members: u64, score: fn(&mut Dice) -> f64) {
+fn live(seed: u64, members: u64, score: fn(&mut TestRng) -> f64) {
     println!("seed {seed}");
-    let (mut play, mut dice, mut model) = (TestKeyspace::default(), Dice(seed), Model::default());
+    let (mut play, mut rng, mut model) = (TestKeyspace::default(), TestRng(seed), Model::default());
     for step in 0.. {
         let grows = step < members / 4;
         if !grows && model.0.is_empty() {
             break;
         }
-        let name = format!("m{}", dice.below(members * 2));
-        match dice.below(20) {
+        let name = format!("m{}", rng.below(members * 2));
+        match rng.below(20) {
             0 if !grows => {
-                let (from, count) = (dice.below(model.0.len() as u64), 1 + dice.below(members / 8));
+                let (from, count) = (rng.below(model.0.len() as u64), 1 + rng.below(members / 8));
                 let to = from + count - 1;
                 let gone: Vec<_> =
                     model.sorted().into_iter().map(|(name, _)| name.to_owned()).collect();
@@ -371,7 +371,7 @@ fn live(seed: u64, members: u64, score: fn(&mut Dice) -> f64) {
                 model.0.retain(|name, _| !gone.contains(&name));
             }
             1..4 if !grows => {
-                let end = if dice.below(2) == 0 { "MIN" } else { "MAX" };
+                let end = if rng.below(2) == 0 { "MIN" } else { "MAX" };
                 let mut gone: Vec<_> = model
                     .sorted()
                     .into_iter()
@@ -395,7 +395,7 @@ fn live(seed: u64, members: u64, score: fn(&mut Dice) -> f64) {
                 let mut line = "ZADD z".to_owned();
                 let mut added = 0;
                 for _ in 0..if grows { 9 } else { 1 } {
-                    let (name, score) = (format!("m{}", dice.below(members * 2)), score(&mut dice));
+                    let (name, score) = (format!("m{}", rng.below(members * 2)), score(&mut rng));
                     line += &format!(" {} {name}", double(score));
                     added += u32::from(model.0.insert(name, score).is_none());
                 }
@@ -403,7 +403,7 @@ fn live(seed: u64, members: u64, score: fn(&mut Dice) -> f64) {
             }
         }
         if step % (members / 16) == 0 {
-            model.check(&mut play, &mut dice);
+            model.check(&mut play, &mut rng);
             audit(&play.keyspace);
         }
     }
@@ -413,13 +413,13 @@ fn live(seed: u64, members: u64, score: fn(&mut Dice) -> f64) {
 
 #[test]
 fn small_and_large_sorted_sets_match_a_model() {
-    fn any(dice: &mut Dice) -> f64 {
-        match dice.below(20) {
+    fn any(rng: &mut TestRng) -> f64 {
+        match rng.below(20) {
             0 => f64::INFINITY,
             1 => f64::NEG_INFINITY,
             2 => 0.0,
-            3..8 => f64::from(u32::try_from(dice.below(50)).unwrap()) - 25.0,
-            _ => f64::from(u32::try_from(dice.below(1 << 30)).unwrap()) / 1024.0 - 9_999.5,
+            3..8 => f64::from(u32::try_from(rng.below(50)).unwrap()) - 25.0,
+            _ => f64::from(u32::try_from(rng.below(1 << 30)).unwrap()) / 1024.0 - 9_999.5,
         }
     }
     for seed in 0..3 {
@@ -490,18 +490,18 @@ fn a_large_sorted_set_is_scanned_completely() {
 /// The highest level of the fences of `z`.
 fn top_level(play: &TestKeyspace) -> u8 {
     let record = play.keyspace.record_in_memory(0, b"z").unwrap();
-    crate::types::dictionary::Spread::decode(record.payload()).unwrap().top_level
+    crate::types::dictionary::LargeMeta::decode(record.payload()).unwrap().top_level
 }
 
 #[test]
 fn ranks_stay_correct_while_fence_levels_are_added_and_stretches_are_removed() {
-    let (mut play, mut dice) = (TestKeyspace::in_format(3), Dice(7));
+    let (mut play, mut rng) = (TestKeyspace::in_format(3), TestRng(7));
     // Members are named after their scores, so that the model is a set of numbers.
     let (mut model, mut highest) = (BTreeMap::<u64, u64>::new(), 0);
     for round in 0..70 {
-        let from = dice.below(60_000);
-        let run = from..from + dice.below(6_000) + 1;
-        match if round < 25 { 0 } else { dice.below(4) } {
+        let from = rng.below(60_000);
+        let run = from..from + rng.below(6_000) + 1;
+        match if round < 25 { 0 } else { rng.below(4) } {
             0 => {
                 let new = Vec::from_iter(run.filter(|score| !model.contains_key(score)));
                 let names = new.iter().map(|score| round * 1_000_000 + score);
@@ -513,7 +513,7 @@ fn ranks_stay_correct_while_fence_levels_are_added_and_stretches_are_removed() {
                 // From the top down, so that members go to stretches that others have just left.
                 let mut line = String::from("ZADD z");
                 for score in run.rev() {
-                    let to = score.saturating_sub(dice.below(3_000));
+                    let to = score.saturating_sub(rng.below(3_000));
                     if let (false, Some(name)) = (model.contains_key(&to), model.get(&score)) {
                         line += &format!(" {to} {name}");
                         model.insert(to, *name);
@@ -532,11 +532,11 @@ fn ranks_stay_correct_while_fence_levels_are_added_and_stretches_are_removed() {
         }
         highest = highest.max(top_level(&play));
         for _ in 0..10 {
-            let rank = dice.below(model.len() as u64);
+            let rank = rng.below(model.len() as u64);
             let (score, name) = model.iter().nth(usize::try_from(rank).unwrap()).unwrap();
             assert_eq!(play.say(&format!("ZRANK z {name}")), rank.to_string());
             assert_eq!(play.say(&format!("ZRANGE z {rank} {rank}")), format!("[\"{name}\"]"));
-            let to = score + dice.below(40_000);
+            let to = score + rng.below(40_000);
             let between = model.range(score..=&to).count();
             assert_eq!(play.say(&format!("ZCOUNT z {score} {to}")), between.to_string());
         }
@@ -572,8 +572,8 @@ fn a_set_of_an_older_format_gets_its_levels_with_its_next_member_in_format_3() {
 /// Replicas must write the same fences, regardless of how many members each command adds.
 #[test]
 fn many_members_of_one_command_leave_the_same_fences_and_are_not_searched_for_one_by_one() {
-    let mut dice = Dice(11);
-    let pairs = (0..20_000).map(|_| format!("{} {}", dice.below(9_000), dice.below(15_000)));
+    let mut rng = TestRng(11);
+    let pairs = (0..20_000).map(|_| format!("{} {}", rng.below(9_000), rng.below(15_000)));
     let pairs = Vec::from_iter(pairs);
     let [(together, little), (apart, much)] = [pairs.len(), 4].map(|at_a_time| {
         let mut play = TestKeyspace::in_format(3);

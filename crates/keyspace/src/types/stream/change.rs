@@ -2,12 +2,12 @@
 
 use quorate_api::{Args, Reply, stream_fields};
 
-use super::editing::Editing;
-use super::id::{Missing, StreamId};
+use super::editing::StreamEditor;
+use super::id::{DefaultSeq, StreamId};
 use super::trim::Trim;
 use crate::context::applying::WriteContext;
 use crate::context::number;
-use crate::context::stop::{Outcome, Stop, wrong_arity};
+use crate::context::stop::{EarlyExit, Outcome, wrong_arity};
 use crate::store::event::Event;
 
 /// Emits the keyspace event `name` for the stream at `key`.
@@ -28,14 +28,14 @@ enum RequestedId {
 }
 
 impl RequestedId {
-    fn parse(text: &[u8]) -> Result<Self, Stop> {
+    fn parse(text: &[u8]) -> Result<Self, EarlyExit> {
         if text == b"*" {
             return Ok(Self::Next);
         }
         let id = text.strip_suffix(b"-*").filter(|ms| !ms.contains(&b'-'));
         match id {
-            Some(ms) => Ok(Self::NextOf(StreamId::parse_strict(ms, Missing::First)?.ms)),
-            None => StreamId::parse_strict(text, Missing::First).map(Self::This),
+            Some(ms) => Ok(Self::NextOf(StreamId::parse_strict(ms, DefaultSeq::First)?.ms)),
+            None => StreamId::parse_strict(text, DefaultSeq::First).map(Self::This),
         }
     }
 
@@ -87,7 +87,7 @@ pub(super) fn xadd(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
     if matches!(wanted, RequestedId::This(StreamId::MIN)) {
         return Ok(Reply::err("The ID specified in XADD must be greater than 0-0"));
     }
-    let mut stream = Editing::open(on, args.at(1))?;
+    let mut stream = StreamEditor::open(on, args.at(1))?;
     if !stream.exists() && !creates {
         return Ok(Reply::Nil);
     }
@@ -121,7 +121,7 @@ pub(super) fn xtrim(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
         at = trim.take_option(args, at)?.ok_or_else(Reply::syntax)?;
     }
     trim.check(true)?;
-    let mut stream = Editing::open(on, args.at(1))?;
+    let mut stream = StreamEditor::open(on, args.at(1))?;
     let removed = trim.apply(on, &mut stream)?;
     if removed > 0 {
         stream.close(on)?;
@@ -132,11 +132,11 @@ pub(super) fn xtrim(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
 
 /// XDEL key id [id ...].
 pub(super) fn xdel(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
-    let mut stream = Editing::open(on, args.at(1))?;
+    let mut stream = StreamEditor::open(on, args.at(1))?;
     if !stream.exists() {
         return Ok(Reply::Int(0));
     }
-    let ids = args.iter_from(2).map(|id| StreamId::parse_strict(id, Missing::First));
+    let ids = args.iter_from(2).map(|id| StreamId::parse_strict(id, DefaultSeq::First));
     let ids = ids.collect::<Result<Vec<_>, _>>()?;
     let mut removed = 0;
     for id in ids {
@@ -151,7 +151,7 @@ pub(super) fn xdel(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
 
 /// XSETID key last-id [ENTRIESADDED entries-added] [MAXDELETEDID max-deleted-id].
 pub(super) fn xsetid(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
-    let id = StreamId::parse_strict(args.at(2), Missing::First)?;
+    let id = StreamId::parse_strict(args.at(2), DefaultSeq::First)?;
     let (mut added, mut deleted) = (None, StreamId::MIN);
     let mut rest = args.iter_from(3);
     while let Some(word) = rest.next() {
@@ -162,7 +162,7 @@ pub(super) fn xsetid(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
             };
             added = Some(number);
         } else if word.eq_ignore_ascii_case(b"MAXDELETEDID") {
-            deleted = StreamId::parse_strict(value, Missing::First)?;
+            deleted = StreamId::parse_strict(value, DefaultSeq::First)?;
             if id < deleted {
                 return Ok(too_small("the provided max_deleted_entry_id"));
             }
@@ -170,7 +170,7 @@ pub(super) fn xsetid(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
             return Err(Reply::syntax().into());
         }
     }
-    let mut stream = Editing::open(on, args.at(1))?;
+    let mut stream = StreamEditor::open(on, args.at(1))?;
     if !stream.exists() {
         return Ok(Reply::err("no such key"));
     }

@@ -4,14 +4,14 @@ use quorate_api::{Args, Reply};
 use quorate_engine::EngineError;
 
 use super::deliver::{group_of, no_key_or_group};
-use super::editing::Editing;
-use super::entry::Returned;
-use super::group::Pending;
-use super::id::{Missing, Range, StreamId};
+use super::editing::StreamEditor;
+use super::entry::ReplyBudget;
+use super::group::PendingEntry;
+use super::id::{DefaultSeq, Range, StreamId};
 use super::sharing::GroupEditor;
 use crate::context::applying::WriteContext;
 use crate::context::number;
-use crate::context::stop::{Outcome, Stop};
+use crate::context::stop::{EarlyExit, Outcome};
 
 /// How many pending entries XAUTOCLAIM checks for each one that it may claim.
 const ATTEMPTS: usize = 10;
@@ -20,7 +20,7 @@ const COUNT_MAX: i64 = i64::MAX / 16;
 
 /// The options for claimed entries.
 #[derive(Debug)]
-struct Claim {
+struct ClaimOptions {
     /// The minimum idle time. Entries that were delivered more recently are not claimed.
     idle_ms: u64,
     /// The delivery time to record for the claimed entries.
@@ -31,11 +31,11 @@ struct Claim {
     only_ids: bool,
     /// Entries that are not pending become pending.
     force: bool,
-    returned: Returned,
+    returned: ReplyBudget,
 }
 
 /// The result of trying to claim one ID.
-enum Outcomes {
+enum ClaimOutcome {
     Claimed(Reply),
     /// The entry was deleted, and is no longer pending.
     Deleted,
@@ -43,9 +43,10 @@ enum Outcomes {
     Left,
 }
 
-impl Claim {
-    fn idle_ms(text: &[u8], name: &str) -> Result<u64, Stop> {
-        let wrong = || Stop::from(Reply::err(format!("Invalid min-idle-time argument for {name}")));
+impl ClaimOptions {
+    fn idle_ms(text: &[u8], name: &str) -> Result<u64, EarlyExit> {
+        let wrong =
+            || EarlyExit::from(Reply::err(format!("Invalid min-idle-time argument for {name}")));
         let idle_ms = number::parse(text).ok_or_else(wrong)?;
         Ok(u64::try_from(idle_ms).unwrap_or(0))
     }
@@ -53,54 +54,54 @@ impl Claim {
     fn claim(
         &mut self,
         on: &mut WriteContext<'_>,
-        stream: &Editing<'_>,
+        stream: &StreamEditor<'_>,
         sharing: &mut GroupEditor<'_>,
         consumer: u32,
         id: StreamId,
-    ) -> Result<Outcomes, EngineError> {
+    ) -> Result<ClaimOutcome, EngineError> {
         let old = sharing.pending(on, id)?;
         let Some(entry) = stream.view(on).get(id, on.copies)? else {
-            let Some(old) = old else { return Ok(Outcomes::Left) };
+            let Some(old) = old else { return Ok(ClaimOutcome::Left) };
             sharing.forget(on, id, old)?;
-            return Ok(Outcomes::Deleted);
+            return Ok(ClaimOutcome::Deleted);
         };
         let is_ripe = match old {
             Some(old) => old.idle_ms(on.now_ms) >= self.idle_ms,
             None => self.force,
         };
         if !is_ripe {
-            return Ok(Outcomes::Left);
+            return Ok(ClaimOutcome::Left);
         }
         // An entry that was not pending (FORCE) counts one delivery for being claimed, and another
         // for being returned.
         let before = old.map_or(1, |old| old.count);
         let again = if self.only_ids { before } else { before.saturating_add(1) };
         let count = self.count.unwrap_or(again);
-        let new = Pending { consumer, delivered_ms: self.delivered_ms, count };
+        let new = PendingEntry { consumer, delivered_ms: self.delivered_ms, count };
         sharing.give(on, id, old, new)?;
         sharing.consumer(on, consumer)?.active_ms = Some(on.now_ms);
         let told = if self.only_ids { id.reply() } else { self.returned.add(on, &entry)? };
-        Ok(Outcomes::Claimed(told))
+        Ok(ClaimOutcome::Claimed(told))
     }
 }
 
 /// XCLAIM key group consumer min-idle-time id [id ...] [IDLE ms] [TIME unix-time-milliseconds]
 /// [RETRYCOUNT count] [FORCE] [JUSTID] [LASTID lastid].
 pub(super) fn xclaim(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
-    let stream = Editing::open(on, args.at(1))?;
+    let stream = StreamEditor::open(on, args.at(1))?;
     let Some(mut sharing) = group_of(on, &stream, args.at(2))? else {
         return Err(no_key_or_group(args.at(1), args.at(2), ""));
     };
     let now_ms = on.now_ms;
-    let mut claim = Claim {
-        idle_ms: Claim::idle_ms(args.at(4), "XCLAIM")?,
+    let mut claim = ClaimOptions {
+        idle_ms: ClaimOptions::idle_ms(args.at(4), "XCLAIM")?,
         delivered_ms: now_ms,
         count: None,
         only_ids: false,
         force: false,
-        returned: Returned::default(),
+        returned: ReplyBudget::default(),
     };
-    let id = |text: &[u8]| StreamId::parse_strict(text, Missing::First).ok();
+    let id = |text: &[u8]| StreamId::parse_strict(text, DefaultSeq::First).ok();
     let ids: Vec<_> = args.iter_from(5).map_while(id).collect();
     let mut rest = args.iter_from(5 + ids.len());
     let mut last = StreamId::MIN;
@@ -112,7 +113,7 @@ pub(super) fn xclaim(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
         } else if is("JUSTID") {
             claim.only_ids = true;
         } else if has_more && is("LASTID") {
-            last = StreamId::parse_strict(rest.next().unwrap_or_default(), Missing::First)?;
+            last = StreamId::parse_strict(rest.next().unwrap_or_default(), DefaultSeq::First)?;
         } else if has_more && (is("IDLE") || is("TIME") || is("RETRYCOUNT")) {
             let name = String::from_utf8_lossy(word).to_uppercase();
             let number = number::parse(rest.next().unwrap_or_default())
@@ -138,7 +139,7 @@ pub(super) fn xclaim(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
         if claim.returned.is_enough(on) {
             break;
         }
-        if let Outcomes::Claimed(told) = claim.claim(on, &stream, &mut sharing, consumer, id)? {
+        if let ClaimOutcome::Claimed(told) = claim.claim(on, &stream, &mut sharing, consumer, id)? {
             claimed.push(told);
         }
     }
@@ -148,13 +149,13 @@ pub(super) fn xclaim(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
 
 /// XAUTOCLAIM key group consumer min-idle-time start [COUNT count] [JUSTID].
 pub(super) fn xautoclaim(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
-    let mut claim = Claim {
-        idle_ms: Claim::idle_ms(args.at(4), "XAUTOCLAIM")?,
+    let mut claim = ClaimOptions {
+        idle_ms: ClaimOptions::idle_ms(args.at(4), "XAUTOCLAIM")?,
         delivered_ms: on.now_ms,
         count: None,
         only_ids: false,
         force: false,
-        returned: Returned::default(),
+        returned: ReplyBudget::default(),
     };
     let mut next = Range::parse_first(args.at(5))?;
     let (mut count, mut rest) = (100, args.iter_from(6));
@@ -171,7 +172,7 @@ pub(super) fn xautoclaim(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
             return Err(Reply::syntax().into());
         }
     }
-    let stream = Editing::open(on, args.at(1))?;
+    let stream = StreamEditor::open(on, args.at(1))?;
     let Some(mut sharing) = group_of(on, &stream, args.at(2))? else {
         return Err(no_key_or_group(args.at(1), args.at(2), ""));
     };
@@ -197,9 +198,9 @@ pub(super) fn xautoclaim(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
                 break 'all id;
             }
             match claim.claim(on, &stream, &mut sharing, consumer, id)? {
-                Outcomes::Claimed(told) => claimed.push(told),
-                Outcomes::Deleted => deleted.push(id.reply()),
-                Outcomes::Left => {}
+                ClaimOutcome::Claimed(told) => claimed.push(told),
+                ClaimOutcome::Deleted => deleted.push(id.reply()),
+                ClaimOutcome::Left => {}
             }
             let Some(behind) = id.next() else { break 'all StreamId::MIN };
             next = behind;

@@ -15,21 +15,21 @@
 use quorate_api::{Args, Reply, stream_fields};
 use quorate_engine::EngineError;
 
-use super::editing::Editing;
-use super::group::Pending;
+use super::editing::StreamEditor;
+use super::group::PendingEntry;
 use super::id::{Range, StreamId};
 use super::sharing::{self, GroupEditor};
 use super::view::{Order, StreamMetadata, View};
 use crate::context::applying::WriteContext;
-use crate::context::stop::Stop;
+use crate::context::stop::EarlyExit;
 use crate::layout::codec::Decoder;
-use crate::layout::copies::Copies;
+use crate::layout::copies::CopyArena;
 
 const UNKNOWN: u64 = u64::MAX;
 
 /// A decoded word of a dumped stream, other than the first word.
 #[derive(Clone, Copy, Debug)]
-enum Word<'a> {
+enum DumpItem<'a> {
     Entry(StreamId, &'a [u8]),
     Group { last: StreamId, read: Option<u64>, name: &'a [u8] },
     Consumer { seen_ms: u64, active_ms: Option<u64>, name: &'a [u8] },
@@ -40,7 +40,7 @@ fn known(number: u64) -> Option<u64> {
     Some(number).filter(|number| *number != UNKNOWN)
 }
 
-impl<'a> Word<'a> {
+impl<'a> DumpItem<'a> {
     fn decode(word: &'a [u8]) -> Option<Self> {
         let mut decoder = Decoder::new(word);
         Some(match decoder.u8()? {
@@ -82,23 +82,23 @@ impl<'a> Word<'a> {
 }
 
 /// The words of a stream, after its type.
-pub(crate) fn content(stream: &View<'_>, copies: &Copies) -> Result<Reply, EngineError> {
+pub(crate) fn content(stream: &View<'_>, copies: &CopyArena) -> Result<Reply, EngineError> {
     let StreamMetadata { last, deleted, added, .. } = stream.figures;
     let first = [&last.to_bytes()[..], &deleted.to_bytes(), &added.to_be_bytes()].concat();
     let mut words = vec![Reply::Simple("stream".into()), Reply::Bulk(first.into())];
     for entry in stream.entries(Range::ALL, Order::Forwards, usize::MAX, copies)? {
-        words.push(Word::Entry(entry.id, &entry.fields).encode());
+        words.push(DumpItem::Entry(entry.id, &entry.fields).encode());
     }
     let Some(groups) = stream.groups() else { return Ok(Reply::Array(words)) };
     for (name, group) in groups.all()? {
-        words.push(Word::Group { last: group.last, read: group.read, name: &name }.encode());
+        words.push(DumpItem::Group { last: group.last, read: group.read, name: &name }.encode());
         for consumer in groups.consumers(group.number)? {
             let (seen_ms, active_ms) = (consumer.seen_ms, consumer.active_ms);
-            words.push(Word::Consumer { seen_ms, active_ms, name: &consumer.name }.encode());
+            words.push(DumpItem::Consumer { seen_ms, active_ms, name: &consumer.name }.encode());
             let (of, all) = (consumer.number, Range::ALL);
             for (id, pending) in groups.pending_of(group.number, of, all, usize::MAX, |_| true)? {
-                let Pending { delivered_ms, count, .. } = pending;
-                words.push(Word::Pending { id, delivered_ms, count }.encode());
+                let PendingEntry { delivered_ms, count, .. } = pending;
+                words.push(DumpItem::Pending { id, delivered_ms, count }.encode());
             }
         }
     }
@@ -113,8 +113,8 @@ fn counters(word: &[u8]) -> Option<(StreamId, StreamId, u64)> {
 
 /// True if each entry among the words from `first` on has names and values. Commands rely on that.
 pub(crate) fn are_valid(args: Args<'_>, first: usize) -> bool {
-    args.iter_from(first + 1).all(|word| match Word::decode(word) {
-        Some(Word::Entry(_, fields)) => stream_fields::read(fields, |_| ())
+    args.iter_from(first + 1).all(|word| match DumpItem::decode(word) {
+        Some(DumpItem::Entry(_, fields)) => stream_fields::read(fields, |_| ())
             .is_some_and(|all| !all.is_empty() && all.len().is_multiple_of(2)),
         _ => true,
     })
@@ -123,15 +123,15 @@ pub(crate) fn are_valid(args: Args<'_>, first: usize) -> bool {
 /// Adds the words from `first` on to a stream.
 pub(crate) fn restore(
     on: &mut WriteContext<'_>,
-    mut stream: Editing<'_>,
+    mut stream: StreamEditor<'_>,
     args: Args<'_>,
     first: usize,
-) -> Result<(), Stop> {
+) -> Result<(), EarlyExit> {
     let counters = match args.at(first) {
         b"" => None,
         word => Some(counters(word).ok_or_else(Reply::syntax)?),
     };
-    let words: Option<Vec<_>> = args.iter_from(first + 1).map(Word::decode).collect();
+    let words: Option<Vec<_>> = args.iter_from(first + 1).map(DumpItem::decode).collect();
     let before = stream.figures;
     let ids = Range { first: before.last, last: counters.map_or(StreamId::MAX, |it| it.0) };
     // Order matters: errors must be found before anything is written.
@@ -141,8 +141,8 @@ pub(crate) fn restore(
     let mut consumer = 0;
     for word in words {
         match (word, &mut group) {
-            (Word::Entry(id, fields), _) => stream.append(on, id, fields)?,
-            (Word::Group { last, read, name }, group) => {
+            (DumpItem::Entry(id, fields), _) => stream.append(on, id, fields)?,
+            (DumpItem::Group { last, read, name }, group) => {
                 group.take().map_or(Ok(()), |group| group.close(on))?;
                 let object = sharing::place(on, &mut stream)?;
                 let old = old_object.map_or(Ok(None), |of| GroupEditor::open(on, of, name))?;
@@ -151,16 +151,16 @@ pub(crate) fn restore(
                 let new = &mut group.insert(new).group;
                 (new.last, new.read) = (last, read);
             }
-            (Word::Consumer { seen_ms, active_ms, name }, Some(group)) => {
+            (DumpItem::Consumer { seen_ms, active_ms, name }, Some(group)) => {
                 consumer = group.see(on, name)?;
                 let consumer = group.consumer(on, consumer)?;
                 (consumer.seen_ms, consumer.active_ms) = (seen_ms, active_ms);
             }
-            (Word::Pending { id, delivered_ms, count }, Some(group)) => {
+            (DumpItem::Pending { id, delivered_ms, count }, Some(group)) => {
                 let old = group.pending(on, id)?;
-                group.give(on, id, old, Pending { consumer, delivered_ms, count })?;
+                group.give(on, id, old, PendingEntry { consumer, delivered_ms, count })?;
             }
-            (Word::Consumer { .. } | Word::Pending { .. }, None) => {}
+            (DumpItem::Consumer { .. } | DumpItem::Pending { .. }, None) => {}
         }
     }
     group.map_or(Ok(()), |group| group.close(on))?;
@@ -173,24 +173,24 @@ pub(crate) fn restore(
 
 /// True when the words are in the right order: first entries with ascending IDs, after the first of
 /// `ids` and up to the last, then groups, and each word after the one to which it belongs.
-fn are_in_order(words: &[Word<'_>], ids: Range) -> bool {
+fn are_in_order(words: &[DumpItem<'_>], ids: Range) -> bool {
     let (mut before, last, mut last_name, mut depth) = (ids.first, ids.last, None, 0);
     before <= last
         && words.iter().all(|word| match word {
-            Word::Entry(id, _) => {
+            DumpItem::Entry(id, _) => {
                 let follows = depth == 0 && before < *id && *id <= last;
                 before = *id;
                 follows
             }
-            Word::Group { name, .. } => {
+            DumpItem::Group { name, .. } => {
                 depth = 1;
                 last_name.replace(name).is_none_or(|before| before < name)
             }
-            Word::Consumer { .. } => {
+            DumpItem::Consumer { .. } => {
                 let is_in_group = depth > 0;
                 depth = 2;
                 is_in_group
             }
-            Word::Pending { .. } => depth == 2,
+            DumpItem::Pending { .. } => depth == 2,
         })
 }

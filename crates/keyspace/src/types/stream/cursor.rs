@@ -5,7 +5,7 @@ use std::ops::ControlFlow;
 
 use quorate_api::stream_fields;
 use quorate_engine::EngineError;
-use quorate_rdb::{self as rdb, Fill, GroupPart, Piece};
+use quorate_rdb::{self as rdb, GroupPart, Piece, PieceSize};
 
 use super::group::{Consumer, Group};
 use super::id::{Range, StreamId};
@@ -16,7 +16,7 @@ use crate::layout::space::damaged;
 /// consumers.
 #[derive(Default)]
 pub(crate) struct Cursor {
-    next: Next,
+    next: Stage,
     groups: std::vec::IntoIter<(Vec<u8>, Group)>,
     /// The number of the current group. `consumers` holds the group's consumers that have not been
     /// read yet.
@@ -25,7 +25,7 @@ pub(crate) struct Cursor {
 }
 
 #[derive(Clone, Copy)]
-enum Next {
+enum Stage {
     Entries(StreamId),
     Counters,
     Group,
@@ -36,7 +36,7 @@ enum Next {
     Owned(u32, StreamId),
 }
 
-impl Default for Next {
+impl Default for Stage {
     fn default() -> Self {
         Self::Entries(StreamId::MIN)
     }
@@ -48,26 +48,26 @@ fn id(StreamId { ms, seq }: StreamId) -> rdb::Id {
 
 /// Returns the ID at which to continue after `found`, or `None` if there are no more entries.
 fn after<T>(found: &[(StreamId, T)]) -> Option<StreamId> {
-    found.get(Fill::ELEMENTS_MAX - 1)?.0.next()
+    found.get(PieceSize::ELEMENTS_MAX - 1)?.0.next()
 }
 
 impl Cursor {
     /// The next piece, while there are entries or counters.
     pub(crate) fn next_piece(&mut self, stream: &View<'_>) -> Result<Option<Piece>, EngineError> {
-        if let Next::Entries(first) = self.next {
+        if let Stage::Entries(first) = self.next {
             let entries = entries(stream, first)?;
             let last = entries.last().map(|it| StreamId { ms: it.id.ms, seq: it.id.seq });
             let next = last.filter(|last| *last < stream.figures.last).and_then(StreamId::next);
-            self.next = next.map_or(Next::Counters, Next::Entries);
+            self.next = next.map_or(Stage::Counters, Stage::Entries);
             if !entries.is_empty() {
                 return Ok(Some(Piece::Entries(entries)));
             }
         }
-        let Next::Counters = self.next else { return Ok(None) };
+        let Stage::Counters = self.next else { return Ok(None) };
         self.groups = stream.groups().map_or(Ok(Vec::new()), |groups| groups.all())?.into_iter();
-        self.next = Next::Group;
+        self.next = Stage::Group;
         let StreamMetadata { last, deleted, added, .. } = stream.figures;
-        Ok(Some(Piece::Counters(rdb::Counters { last: id(last), deleted: id(deleted), added })))
+        Ok(Some(Piece::Counters(rdb::StreamMeta { last: id(last), deleted: id(deleted), added })))
     }
 
     /// After the last piece: the next part of a group.
@@ -76,29 +76,29 @@ impl Cursor {
         stream: &View<'_>,
     ) -> Result<Option<GroupPart>, EngineError> {
         let Some(groups) = stream.groups() else { return Ok(None) };
-        let count = Fill::ELEMENTS_MAX;
+        let count = PieceSize::ELEMENTS_MAX;
         Ok(match self.next {
-            Next::Entries(_) | Next::Counters | Next::Group => self.begin_group(stream),
-            Next::Pending(first) => {
+            Stage::Entries(_) | Stage::Counters | Stage::Group => self.begin_group(stream),
+            Stage::Pending(first) => {
                 let found = groups.pending_in(self.group, Range::from(first), count, |_| true)?;
-                self.next = after(&found).map_or(Next::Consumers, Next::Pending);
-                let all = found.iter().map(|(at, it)| rdb::Pending {
+                self.next = after(&found).map_or(Stage::Consumers, Stage::Pending);
+                let all = found.iter().map(|(at, it)| rdb::PendingEntry {
                     id: id(*at),
                     delivered_ms: it.delivered_ms,
                     count: it.count,
                 });
                 Some(GroupPart::Pending(all.collect()))
             }
-            Next::Consumers => {
+            Stage::Consumers => {
                 (self.consumers, self.next) =
-                    (groups.consumers(self.group)?.into_iter(), Next::Consumer);
+                    (groups.consumers(self.group)?.into_iter(), Stage::Consumer);
                 Some(GroupPart::Consumers(self.consumers.len() as u64))
             }
-            Next::Consumer => self.begin_consumer().or_else(|| self.begin_group(stream)),
-            Next::Owned(of, first) => {
+            Stage::Consumer => self.begin_consumer().or_else(|| self.begin_group(stream)),
+            Stage::Owned(of, first) => {
                 let found =
                     groups.pending_of(self.group, of, Range::from(first), count, |_| true)?;
-                self.next = after(&found).map_or(Next::Consumer, |next| Next::Owned(of, next));
+                self.next = after(&found).map_or(Stage::Consumer, |next| Stage::Owned(of, next));
                 Some(GroupPart::Owned(found.iter().map(|(at, _)| id(*at)).collect()))
             }
         })
@@ -106,7 +106,7 @@ impl Cursor {
 
     fn begin_group(&mut self, stream: &View<'_>) -> Option<GroupPart> {
         let (name, Group { number, last, read, pending, .. }) = self.groups.next()?;
-        (self.group, self.next) = (number, Next::Pending(StreamId::MIN));
+        (self.group, self.next) = (number, Stage::Pending(StreamId::MIN));
         // XSETID and ENTRIESREAD can make `read` exceed the number of entries ever added, and Redis
         // would then refuse the whole file.
         let read = read.map(|read| read.min(stream.figures.added));
@@ -116,14 +116,14 @@ impl Cursor {
 
     fn begin_consumer(&mut self) -> Option<GroupPart> {
         let Consumer { number, seen_ms, active_ms, pending, name } = self.consumers.next()?;
-        self.next = Next::Owned(number, StreamId::MIN);
+        self.next = Stage::Owned(number, StreamId::MIN);
         let consumer = rdb::Consumer { name, seen_ms, active_ms, pending: Vec::new() };
         Some(GroupPart::Consumer(consumer, pending))
     }
 }
 
 fn entries(stream: &View<'_>, first: StreamId) -> Result<Vec<rdb::Entry>, EngineError> {
-    let (mut entries, mut fill) = (Vec::new(), Fill::default());
+    let (mut entries, mut fill) = (Vec::new(), PieceSize::default());
     stream.visit(Range::from(first), Order::Forwards, &mut |at, value| {
         let fields = stream_fields::read(value, |at| value.get(at).unwrap_or_default().to_vec());
         entries.push(fields.map(|fields| rdb::Entry { id: id(at), fields }));

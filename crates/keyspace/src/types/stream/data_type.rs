@@ -2,13 +2,13 @@
 
 use quorate_rdb::{self as rdb};
 
-use super::{Editing, View, content, group};
+use super::{StreamEditor, View, content, group};
 use crate::context::applying::WriteContext;
 use crate::context::reading::ReadContext;
-use crate::context::stop::{Outcome, Stop};
+use crate::context::stop::{EarlyExit, Outcome};
 use crate::layout::record::Record;
 use crate::types::data_type::DataType;
-use crate::types::restoring::{Elements, Old, Target};
+use crate::types::restoring::{Elements, ReplaceMode, Target};
 
 pub(crate) const TYPE: DataType = DataType {
     read: Some(super::read),
@@ -34,10 +34,10 @@ fn restore(
     on: &mut WriteContext<'_>,
     target: Target<'_>,
     elements: Elements<'_>,
-) -> Result<(), Stop> {
+) -> Result<(), EarlyExit> {
     let mut stream = match target.old {
-        Old::Replaced(old) => Editing::new(on, target.place, old),
-        Old::Kept => Editing::open(on, target.place.key)?,
+        ReplaceMode::Replaced(old) => StreamEditor::new(on, target.place, old),
+        ReplaceMode::Kept => StreamEditor::open(on, target.place.key)?,
     };
     stream.expire_at(target.expire_ms);
     content::restore(on, stream, elements.args, elements.first)

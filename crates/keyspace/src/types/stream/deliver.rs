@@ -6,28 +6,28 @@ use quorate_engine::EngineError;
 
 use super::OPTIONS_FORMAT;
 use super::change::count;
-use super::editing::Editing;
-use super::entry::Returned;
-use super::group::Pending;
-use super::id::{Missing, Range, StreamId};
-use super::lag::Counting;
+use super::editing::StreamEditor;
+use super::entry::ReplyBudget;
+use super::group::PendingEntry;
+use super::id::{DefaultSeq, Range, StreamId};
+use super::lag::LagRules;
 use super::request::Request;
 use super::sharing::GroupEditor;
 use super::view::Order;
 use crate::context::applying::WriteContext;
 use crate::context::number;
-use crate::context::stop::{Outcome, Stop};
+use crate::context::stop::{EarlyExit, Outcome};
 
 /// The ID argument with which XREADGROUP requests new entries.
 const NEW: &[u8] = b">";
 
 /// The error NOGROUP.
-pub(super) fn no_group(text: impl AsRef<str>) -> Stop {
+pub(super) fn no_group(text: impl AsRef<str>) -> EarlyExit {
     Reply::Error(ReplyError::own(format!("NOGROUP {}", text.as_ref()))).into()
 }
 
 /// The error when the key or the group does not exist.
-pub(super) fn no_key_or_group(key: &[u8], group: &[u8], where_to: &str) -> Stop {
+pub(super) fn no_key_or_group(key: &[u8], group: &[u8], where_to: &str) -> EarlyExit {
     let [key, group] = [key, group].map(String::from_utf8_lossy);
     no_group(format!("No such key '{key}' or consumer group '{group}'{where_to}"))
 }
@@ -35,7 +35,7 @@ pub(super) fn no_key_or_group(key: &[u8], group: &[u8], where_to: &str) -> Stop 
 /// The group of a stream that is being changed.
 pub(super) fn group_of<'a>(
     on: &WriteContext<'_>,
-    stream: &Editing<'a>,
+    stream: &StreamEditor<'a>,
     name: &'a [u8],
 ) -> Result<Option<GroupEditor<'a>>, EngineError> {
     stream.object().map_or(Ok(None), |object| GroupEditor::open(on, (stream.key(), object), name))
@@ -50,7 +50,7 @@ pub(super) fn xreadgroup(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
     // Check all keys and IDs first, so that nothing is delivered if any of them is in error.
     let mut first = None;
     for (key, id) in request.keys() {
-        let stream = Editing::open(on, key)?;
+        let stream = StreamEditor::open(on, key)?;
         let Some(sharing) = group_of(on, &stream, group)? else {
             return Err(no_key_or_group(key, group, " in XREADGROUP with GROUP option"));
         };
@@ -61,15 +61,15 @@ pub(super) fn xreadgroup(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
             b"$" => return Ok(meaningless('$')),
             b"+" if is_new => return Ok(meaningless('+')),
             NEW => {}
-            id => drop(StreamId::parse_strict(id, Missing::First)?),
+            id => drop(StreamId::parse_strict(id, DefaultSeq::First)?),
         }
     }
-    let (mut found, returned) = (Vec::with_capacity(1), &mut Returned::default());
+    let (mut found, returned) = (Vec::with_capacity(1), &mut ReplyBudget::default());
     for (key, id) in request.keys() {
         let (stream, mut sharing) = if let Some(opened) = first.take() {
             opened
         } else {
-            let stream = Editing::open(on, key)?;
+            let stream = StreamEditor::open(on, key)?;
             let Some(sharing) = group_of(on, &stream, group)? else { continue };
             (stream, sharing)
         };
@@ -83,7 +83,7 @@ pub(super) fn xreadgroup(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
             };
             (!entries.is_empty()).then_some(Reply::Array(entries))
         } else {
-            let behind = StreamId::parse_strict(id, Missing::First)?;
+            let behind = StreamId::parse_strict(id, DefaultSeq::First)?;
             let part = (behind, request.count);
             Some(deliver_again(on, &stream, &mut sharing, consumer, part, returned)?)
         };
@@ -107,11 +107,11 @@ fn meaningless(id: char) -> Reply {
 /// earlier deliveries.
 fn claim_and_deliver(
     on: &mut WriteContext<'_>,
-    stream: &Editing<'_>,
+    stream: &StreamEditor<'_>,
     sharing: &mut GroupEditor<'_>,
     consumer: u32,
     request: &Request<'_>,
-    returned: &mut Returned,
+    returned: &mut ReplyBudget,
 ) -> Result<Vec<Reply>, EngineError> {
     let with = |mut entry: Reply, numbers: [u64; 2]| {
         if let Reply::Array(parts) = &mut entry {
@@ -120,7 +120,7 @@ fn claim_and_deliver(
         entry
     };
     let (group, now_ms, idle_ms) = (sharing.group.number, on.now_ms, request.claim_ms.unwrap_or(0));
-    let is_idle = |pending: &Pending| pending.idle_ms(now_ms) >= idle_ms;
+    let is_idle = |pending: &PendingEntry| pending.idle_ms(now_ms) >= idle_ms;
     let mut idle = sharing.groups(on).pending_in(group, Range::ALL, usize::MAX, is_idle)?;
     idle.sort_by_key(|(_, pending)| pending.delivered_ms);
     let mut told = Vec::new();
@@ -130,7 +130,8 @@ fn claim_and_deliver(
         }
         let Some(entry) = stream.view(on).get(id, on.copies)? else { continue };
         told.push(with(returned.add(on, &entry)?, [old.idle_ms(now_ms), old.count]));
-        let new = Pending { consumer, delivered_ms: now_ms, count: old.count.saturating_add(1) };
+        let new =
+            PendingEntry { consumer, delivered_ms: now_ms, count: old.count.saturating_add(1) };
         sharing.give(on, id, Some(old), new)?;
         sharing.consumer(on, consumer)?.active_ms = Some(now_ms);
     }
@@ -143,11 +144,11 @@ fn claim_and_deliver(
 /// Delivers new entries of a group to a consumer.
 fn deliver(
     on: &mut WriteContext<'_>,
-    stream: &Editing<'_>,
+    stream: &StreamEditor<'_>,
     sharing: &mut GroupEditor<'_>,
     consumer: u32,
     request: &Request<'_>,
-    returned: &mut Returned,
+    returned: &mut ReplyBudget,
 ) -> Result<Vec<Reply>, EngineError> {
     if returned.is_enough(on) {
         return Ok(Vec::new());
@@ -160,14 +161,14 @@ fn deliver(
             break;
         }
         told.push(returned.add(on, entry)?);
-        sharing.group.advance(&stream.figures, entry.id, Counting::of(on.store.format()));
+        sharing.group.advance(&stream.figures, entry.id, LagRules::of(on.store.format()));
         if request.no_ack {
             continue;
         }
         // The entry may already be pending, because XGROUP SETID can move the group's last ID
         // backwards.
         let old = sharing.pending(on, entry.id)?;
-        let new = Pending { consumer, delivered_ms: on.now_ms, count: 1 };
+        let new = PendingEntry { consumer, delivered_ms: on.now_ms, count: 1 };
         sharing.give(on, entry.id, old, new)?;
     }
     if !entries.is_empty() && !request.no_ack {
@@ -179,11 +180,11 @@ fn deliver(
 /// The pending entries of a consumer after an ID. Deleted entries have no fields.
 fn deliver_again(
     on: &mut WriteContext<'_>,
-    stream: &Editing<'_>,
+    stream: &StreamEditor<'_>,
     sharing: &mut GroupEditor<'_>,
     consumer: u32,
     (behind, count): (StreamId, usize),
-    returned: &mut Returned,
+    returned: &mut ReplyBudget,
 ) -> Result<Reply, EngineError> {
     let (group, range) = (sharing.group.number, Range::behind(behind));
     let pending = sharing.groups(on).pending_of(group, consumer, range, count, |_| true)?;
@@ -198,7 +199,8 @@ fn deliver_again(
             continue;
         };
         told.push(returned.add(on, &entry)?);
-        let new = Pending { delivered_ms: on.now_ms, count: old.count.saturating_add(1), ..old };
+        let new =
+            PendingEntry { delivered_ms: on.now_ms, count: old.count.saturating_add(1), ..old };
         sharing.give(on, id, Some(old), new)?;
     }
     Ok(Reply::Array(told))
@@ -210,12 +212,12 @@ fn deliver_again(
 pub(super) fn return_entries(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
     let range = Range::parse(args.at(2), args.at(3))?;
     let entries = number::parse_or_error(args.at(4))?.unsigned_abs();
-    let mut stream = Editing::open(on, args.at(1))?;
+    let mut stream = StreamEditor::open(on, args.at(1))?;
     let sharing = group_of(on, &stream, args.at(5))?.filter(|it| it.group.last == range.last);
     let Some(mut sharing) = sharing else { return Ok(Reply::Int(0)) };
     if args.at(7) != b"NOACK" {
         let consumer = sharing.find(on, args.at(6))?.map(|consumer| consumer.number);
-        let is_untouched = |it: &Pending| Some(it.consumer) == consumer && it.count == 1;
+        let is_untouched = |it: &PendingEntry| Some(it.consumer) == consumer && it.count == 1;
         let group = sharing.group.number;
         let pending = sharing.groups(on).pending_in(group, range, usize::MAX, is_untouched)?;
         if pending.len() as u64 != entries {
@@ -236,9 +238,9 @@ pub(super) fn return_entries(on: &mut WriteContext<'_>, args: Args<'_>) -> Outco
 
 /// XACK key group id [id ...].
 pub(super) fn xack(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
-    let stream = Editing::open(on, args.at(1))?;
+    let stream = StreamEditor::open(on, args.at(1))?;
     let Some(mut sharing) = group_of(on, &stream, args.at(2))? else { return Ok(Reply::Int(0)) };
-    let ids = args.iter_from(3).map(|id| StreamId::parse_strict(id, Missing::First));
+    let ids = args.iter_from(3).map(|id| StreamId::parse_strict(id, DefaultSeq::First));
     let ids = ids.collect::<Result<Vec<_>, _>>()?;
     let mut acknowledged = 0;
     for id in ids {

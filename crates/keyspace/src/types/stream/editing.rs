@@ -10,14 +10,14 @@ use super::group::Groups;
 use super::id::{Range, StreamId};
 use super::view::{self, FIGURES_BYTES, Order, StreamMetadata, View, decode};
 use crate::context::applying::WriteContext;
-use crate::context::stop::Stop;
+use crate::context::stop::EarlyExit;
 use crate::layout::codec::Decoder;
 use crate::layout::record::{Head, RecordSummary};
 use crate::layout::space::damaged;
 use crate::store::KeyLocation;
 use crate::types::packed;
 
-pub(crate) struct Editing<'k> {
+pub(crate) struct StreamEditor<'k> {
     place: KeyLocation<'k>,
     old: Option<RecordSummary>,
     head: Head,
@@ -31,10 +31,10 @@ enum Form {
     Spread(u64),
 }
 
-impl<'k> Editing<'k> {
+impl<'k> StreamEditor<'k> {
     /// Opens the stream at `key`. A missing key gives an empty stream, and a key of another type
     /// gives the WRONGTYPE error.
-    pub(crate) fn open(on: &mut WriteContext<'_>, key: &'k [u8]) -> Result<Self, Stop> {
+    pub(crate) fn open(on: &mut WriteContext<'_>, key: &'k [u8]) -> Result<Self, EarlyExit> {
         let place = on.place(key);
         let mut bytes = on.store.take_elements();
         let found = on.find_collection(&place, Kind::Stream, |record| {
@@ -137,7 +137,7 @@ impl<'k> Editing<'k> {
         Ok(())
     }
 
-    /// As [`Editing::remove`], but also updates the stream's highest deleted ID.
+    /// As [`StreamEditor::remove`], but also updates the stream's highest deleted ID.
     pub(super) fn delete(
         &mut self,
         on: &mut WriteContext<'_>,

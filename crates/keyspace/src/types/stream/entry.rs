@@ -8,7 +8,7 @@ use quorate_engine::EngineError;
 use super::id::StreamId;
 use crate::context::applying::WriteContext;
 use crate::context::reading::ReadContext;
-use crate::layout::copies::{Copies, ELEMENT_BYTES};
+use crate::layout::copies::{CopyArena, ELEMENT_BYTES};
 use crate::layout::space::damaged;
 
 /// Replying with this many fields and values takes about as long as reading a record. Fewer are not
@@ -28,7 +28,7 @@ pub(super) struct Entry {
 
 impl Entry {
     /// Returns the entry's reply, and the number of its fields and values.
-    fn reply(&self, copies: &Copies) -> Result<(Reply, usize), EngineError> {
+    fn reply(&self, copies: &CopyArena) -> Result<(Reply, usize), EngineError> {
         let fields = stream_fields::read(&self.fields, |at| Reply::Bulk(self.fields.slice(at)));
         let fields = fields.ok_or_else(|| damaged("entry of a stream"))?;
         let count = fields.len();
@@ -57,9 +57,9 @@ pub(super) fn replies(on: &ReadContext<'_>, entries: &[Entry]) -> Result<Reply, 
 
 /// The fields and values that one write has put into its reply.
 #[derive(Debug, Default)]
-pub(super) struct Returned(usize);
+pub(super) struct ReplyBudget(usize);
 
-impl Returned {
+impl ReplyBudget {
     /// True when the write must leave further stream entries to the next call. The limit is checked
     /// here because the number of fields can't be bounded before the command is proposed, and every
     /// member builds the reply.
@@ -98,7 +98,7 @@ mod tests {
         let fields: [&[u8]; 4] = [b"", &[7; 127], &[8; 128], &[9; 20_000]];
         let id = Reply::bulk(b"18446744073709551615-18446744073709551615");
         let expected = Reply::Array(vec![id, Reply::Array(fields.map(Reply::bulk).into())]);
-        assert_eq!(entry(&fields).reply(&Copies::default()).unwrap(), (expected, 4));
+        assert_eq!(entry(&fields).reply(&CopyArena::default()).unwrap(), (expected, 4));
     }
 
     #[test]
@@ -107,7 +107,7 @@ mod tests {
         for len in [6, 100] {
             let mut entry = entry(&[b"name", &[1; 200]]);
             entry.fields.truncate(len);
-            assert!(matches!(entry.reply(&Copies::default()), Err(EngineError::Damage(_))));
+            assert!(matches!(entry.reply(&CopyArena::default()), Err(EngineError::Damage(_))));
         }
     }
 }

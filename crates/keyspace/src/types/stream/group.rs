@@ -102,7 +102,7 @@ impl Consumer {
 
 /// An entry that was delivered and not yet acknowledged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Pending {
+pub(super) struct PendingEntry {
     /// The number of the consumer that owns the entry.
     pub(super) consumer: u32,
     /// The time of the last delivery.
@@ -111,7 +111,7 @@ pub(super) struct Pending {
     pub(super) count: u64,
 }
 
-impl Pending {
+impl PendingEntry {
     fn decode(bytes: &[u8]) -> Result<Self, EngineError> {
         let mut decoder = Decoder::new(bytes);
         let decoded = (|| {
@@ -241,9 +241,13 @@ impl Groups<'_> {
     }
 
     /// The pending entry with this ID.
-    pub(super) fn pending(&self, group: u32, id: StreamId) -> Result<Option<Pending>, EngineError> {
+    pub(super) fn pending(
+        &self,
+        group: u32,
+        id: StreamId,
+    ) -> Result<Option<PendingEntry>, EngineError> {
         let found = self.reader.get(Self::pending_key(self.object, group, id).as_slice())?;
-        found.map(|bytes| Pending::decode(&bytes)).transpose()
+        found.map(|bytes| PendingEntry::decode(&bytes)).transpose()
     }
 
     /// Up to `count` pending entries of a group in `range` for which `wanted` is true.
@@ -252,11 +256,11 @@ impl Groups<'_> {
         group: u32,
         range: Range,
         count: usize,
-        wanted: impl Fn(&Pending) -> bool,
-    ) -> Result<Vec<(StreamId, Pending)>, EngineError> {
+        wanted: impl Fn(&PendingEntry) -> bool,
+    ) -> Result<Vec<(StreamId, PendingEntry)>, EngineError> {
         let (mut found, mut failed) = (Vec::new(), None);
         self.visit(PENDING, group, range, count, &mut |id, value| {
-            match Pending::decode(value) {
+            match PendingEntry::decode(value) {
                 Ok(pending) if wanted(&pending) => found.push((id, pending)),
                 Ok(_) => {}
                 Err(error) => failed = Some(error),
@@ -273,8 +277,8 @@ impl Groups<'_> {
         consumer: u32,
         range: Range,
         count: usize,
-        wanted: impl Fn(&Pending) -> bool,
-    ) -> Result<Vec<(StreamId, Pending)>, EngineError> {
+        wanted: impl Fn(&PendingEntry) -> bool,
+    ) -> Result<Vec<(StreamId, PendingEntry)>, EngineError> {
         let (mut found, mut failed) = (Vec::new(), None);
         self.visit(OF_CONSUMER, consumer, range, count, &mut |id, _| {
             match self.pending(group, id) {

@@ -4,9 +4,9 @@
 use quorate_api::Reply;
 
 use crate::context::number::{self, Decimal};
-use crate::context::stop::Stop;
+use crate::context::stop::EarlyExit;
 use crate::layout::codec::Decoder;
-use crate::layout::copies::Copies;
+use crate::layout::copies::CopyArena;
 
 /// The maximum length of an ID's text, as in Redis.
 const TEXT_BYTES_MAX: usize = 127;
@@ -19,7 +19,7 @@ pub(crate) struct StreamId {
 
 /// The sequence number to use if an ID specifies only a time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Missing {
+pub(super) enum DefaultSeq {
     /// The first sequence number of the millisecond.
     First,
     /// The last sequence number of the millisecond.
@@ -33,7 +33,7 @@ impl StreamId {
     pub(super) const MAX: Self = Self { ms: u64::MAX, seq: u64::MAX };
 
     /// `ms`, `ms-seq`, `-` or `+`.
-    pub(super) fn parse(text: &[u8], missing: Missing) -> Result<Self, Stop> {
+    pub(super) fn parse(text: &[u8], missing: DefaultSeq) -> Result<Self, EarlyExit> {
         match text {
             b"-" => Ok(Self::MIN),
             b"+" => Ok(Self::MAX),
@@ -42,9 +42,9 @@ impl StreamId {
     }
 
     /// `ms` or `ms-seq`.
-    pub(super) fn parse_strict(text: &[u8], missing: Missing) -> Result<Self, Stop> {
+    pub(super) fn parse_strict(text: &[u8], missing: DefaultSeq) -> Result<Self, EarlyExit> {
         let mut parts = text.splitn(2, |byte| *byte == b'-');
-        let seq_if_missing = if missing == Missing::First { 0 } else { u64::MAX };
+        let seq_if_missing = if missing == DefaultSeq::First { 0 } else { u64::MAX };
         let parsed = (|| {
             (text.len() <= TEXT_BYTES_MAX).then_some(())?;
             let ms = number::parse_u64(parts.next()?)?;
@@ -81,7 +81,7 @@ impl StreamId {
     }
 
     /// As [`StreamId::reply`], without an allocation of its own.
-    pub(super) fn reply_in(self, copies: &Copies) -> Reply {
+    pub(super) fn reply_in(self, copies: &CopyArena) -> Reply {
         let [ms, seq] = [self.ms, self.seq].map(Decimal::unsigned);
         Reply::Bulk(copies.join(&[ms.as_bytes(), b"-", seq.as_bytes()]))
     }
@@ -94,7 +94,7 @@ impl StreamId {
 }
 
 /// Redis' error for a text that is not an ID.
-pub(super) fn invalid() -> Stop {
+pub(super) fn invalid() -> EarlyExit {
     Reply::err("Invalid stream ID specified as stream command argument").into()
 }
 
@@ -126,24 +126,24 @@ impl Range {
     }
 
     /// Parses the limits of XRANGE: `(` in front excludes an ID.
-    pub(super) fn parse(first: &[u8], last: &[u8]) -> Result<Self, Stop> {
+    pub(super) fn parse(first: &[u8], last: &[u8]) -> Result<Self, EarlyExit> {
         Ok(Self { first: Self::parse_first(first)?, last: Self::parse_last(last)? })
     }
 
     /// Parses the first ID of a range.
-    pub(super) fn parse_first(text: &[u8]) -> Result<StreamId, Stop> {
+    pub(super) fn parse_first(text: &[u8]) -> Result<StreamId, EarlyExit> {
         match text.strip_prefix(b"(").filter(|rest| !rest.is_empty()) {
-            None => StreamId::parse(text, Missing::First),
-            Some(text) => StreamId::parse_strict(text, Missing::First)?
+            None => StreamId::parse(text, DefaultSeq::First),
+            Some(text) => StreamId::parse_strict(text, DefaultSeq::First)?
                 .next()
                 .ok_or_else(|| Reply::err("invalid start ID for the interval").into()),
         }
     }
 
-    fn parse_last(text: &[u8]) -> Result<StreamId, Stop> {
+    fn parse_last(text: &[u8]) -> Result<StreamId, EarlyExit> {
         match text.strip_prefix(b"(").filter(|rest| !rest.is_empty()) {
-            None => StreamId::parse(text, Missing::Last),
-            Some(text) => StreamId::parse_strict(text, Missing::Last)?
+            None => StreamId::parse(text, DefaultSeq::Last),
+            Some(text) => StreamId::parse_strict(text, DefaultSeq::Last)?
                 .previous()
                 .ok_or_else(|| Reply::err("invalid end ID for the interval").into()),
         }

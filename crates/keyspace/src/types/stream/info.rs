@@ -9,14 +9,14 @@ use quorate_engine::EngineError;
 use super::change::count;
 use super::deliver::no_group;
 use super::entry::replies;
-use super::group::{Consumer, Group, Groups, Pending};
+use super::group::{Consumer, Group, Groups, PendingEntry};
 use super::id::{Range, StreamId};
-use super::lag::{COUNTING_FORMAT, Counting};
+use super::lag::{COUNTING_FORMAT, LagRules};
 use super::manage::{help, unknown};
 use super::view::{Order, View};
 use crate::context::number;
 use crate::context::reading::ReadContext;
-use crate::context::stop::{Outcome, Stop, wrong_arity};
+use crate::context::stop::{EarlyExit, Outcome, wrong_arity};
 
 const HELP: [&str; 8] = [
     "XINFO <subcommand> [<arg> [value] [opt] ...]. Subcommands are:",
@@ -48,8 +48,8 @@ fn wrapped(number: u64) -> Reply {
 }
 
 /// The rules by which this read reports the lag.
-fn counting(on: &ReadContext<'_>) -> Result<Counting, EngineError> {
-    Ok(if on.may_answer_as_in(COUNTING_FORMAT)? { Counting::Redis8 } else { Counting::Redis7 })
+fn counting(on: &ReadContext<'_>) -> Result<LagRules, EngineError> {
+    Ok(if on.may_answer_as_in(COUNTING_FORMAT)? { LagRules::Redis8 } else { LagRules::Redis7 })
 }
 
 /// XINFO CONSUMERS key group | GROUPS key | HELP | STREAM key [FULL [COUNT count]].
@@ -100,7 +100,7 @@ pub(super) fn xinfo(on: &ReadContext<'_>, args: Args<'_>) -> Outcome {
 }
 
 /// Returns how many entries and pending entries FULL should list, or `None` without FULL.
-fn full_count(args: Args<'_>) -> Result<Option<usize>, Stop> {
+fn full_count(args: Args<'_>) -> Result<Option<usize>, EarlyExit> {
     let is = |at: usize, word: &str| args.at(at).eq_ignore_ascii_case(word.as_bytes());
     match args.len() {
         3 => Ok(None),
@@ -191,13 +191,13 @@ fn full_group(
     name: Vec<u8>,
     group: &Group,
     most: usize,
-    counting: Counting,
+    counting: LagRules,
 ) -> Result<Reply, EngineError> {
     let consumers = groups.consumers(group.number)?;
     let names: BTreeMap<u32, &[u8]> =
         consumers.iter().map(|consumer| (consumer.number, &consumer.name[..])).collect();
     let name_of = |number| names.get(&number).map_or(Reply::Nil, |name| Reply::bulk(name));
-    let of_group = |(id, pending): (StreamId, Pending)| {
+    let of_group = |(id, pending): (StreamId, PendingEntry)| {
         let name = name_of(pending.consumer);
         let numbers = [pending.delivered_ms, pending.count].map(count);
         Reply::Array([id.reply(), name].into_iter().chain(numbers).collect())

@@ -5,12 +5,12 @@ use super::group::Group;
 use super::id::StreamId;
 use super::view::StreamMetadata;
 
-/// From this cluster format on, groups count by [`Counting::Redis8`].
+/// From this cluster format on, groups count by [`LagRules::Redis8`].
 pub(super) const COUNTING_FORMAT: u64 = 3;
 
 /// The rules for `entries-read` and `lag`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Counting {
+pub(super) enum LagRules {
     /// A group's counter misses entries that are removed before it reads them, so its lag never
     /// comes back to 0. Entries of older formats must be applied in this way.
     Redis7,
@@ -18,7 +18,7 @@ pub(super) enum Counting {
     Redis8,
 }
 
-impl Counting {
+impl LagRules {
     /// The rules of this cluster format.
     pub(super) fn of(format: u64) -> Self {
         if format >= COUNTING_FORMAT { Self::Redis8 } else { Self::Redis7 }
@@ -32,22 +32,22 @@ impl Counting {
 
 impl StreamMetadata {
     /// True when an entry at `start` or later may have been deleted.
-    fn has_gaps_from(&self, start: StreamId, counting: Counting) -> bool {
+    fn has_gaps_from(&self, start: StreamId, counting: LagRules) -> bool {
         self.count > 0
             && self.deleted != StreamId::MIN
-            && (self.first <= self.deleted || counting == Counting::Redis8)
+            && (self.first <= self.deleted || counting == LagRules::Redis8)
             && start <= self.deleted
     }
 
     /// How many entries had been added when `id` was added, if that is known.
-    fn added_up_to(&self, id: StreamId, counting: Counting) -> Option<u64> {
+    fn added_up_to(&self, id: StreamId, counting: LagRules) -> Option<u64> {
         if self.added == 0 {
             return Some(0);
         }
         if self.count == 0 && id <= self.last {
             return Some(self.added);
         }
-        if counting == Counting::Redis8 && id != StreamId::MIN && id < self.deleted {
+        if counting == LagRules::Redis8 && id != StreamId::MIN && id < self.deleted {
             return None;
         }
         let is_whole = self.deleted == StreamId::MIN || self.deleted < self.first;
@@ -64,10 +64,10 @@ impl StreamMetadata {
 
 impl Group {
     /// Notes that `id`, which is new to the group, was delivered.
-    pub(super) fn advance(&mut self, figures: &StreamMetadata, id: StreamId, counting: Counting) {
+    pub(super) fn advance(&mut self, figures: &StreamMetadata, id: StreamId, counting: LagRules) {
         let is_next = match counting {
-            Counting::Redis7 => !figures.has_gaps_from(id, counting),
-            Counting::Redis8 => {
+            LagRules::Redis7 => !figures.has_gaps_from(id, counting),
+            LagRules::Redis8 => {
                 self.last >= figures.first && !figures.has_gaps_from(self.last, counting)
             }
         };
@@ -80,11 +80,11 @@ impl Group {
     }
 
     /// Returns the number of entries that the group has not read yet, if that is known.
-    pub(super) fn lag(&self, figures: &StreamMetadata, counting: Counting) -> Option<i64> {
+    pub(super) fn lag(&self, figures: &StreamMetadata, counting: LagRules) -> Option<i64> {
         let are_all_new = figures.count == 0 || self.last.max(figures.deleted) < figures.first;
         let read = match self.read {
             _ if figures.added == 0 => return Some(0),
-            _ if are_all_new && counting == Counting::Redis8 => {
+            _ if are_all_new && counting == LagRules::Redis8 => {
                 return Some(figures.count.cast_signed());
             }
             Some(read) if !figures.has_gaps_from(self.last, counting) => read,

@@ -5,13 +5,13 @@ use quorate_api::{Args, Reply, ReplyError};
 
 use super::change::{count, notify};
 use super::deliver::{group_of, no_group};
-use super::editing::Editing;
-use super::id::{Missing, Range, StreamId};
-use super::lag::Counting;
+use super::editing::StreamEditor;
+use super::id::{DefaultSeq, Range, StreamId};
+use super::lag::LagRules;
 use super::sharing::{self, GroupEditor};
 use crate::context::applying::WriteContext;
 use crate::context::number;
-use crate::context::stop::{Outcome, Stop, wrong_arity};
+use crate::context::stop::{EarlyExit, Outcome, wrong_arity};
 use crate::store::changes::KeyChange;
 
 const HELP: [&str; 16] = [
@@ -75,7 +75,7 @@ struct Options {
 }
 
 impl Options {
-    fn parse(args: Args<'_>, subcommand: Subcommand) -> Result<Self, Stop> {
+    fn parse(args: Args<'_>, subcommand: Subcommand) -> Result<Self, EarlyExit> {
         let mut options = Self::default();
         let mut rest = args.iter_from(5);
         while let Some(word) = rest.next() {
@@ -85,7 +85,7 @@ impl Options {
                 options.read = match number::parse_or_error(rest.next().unwrap_or_default())? {
                     -1 => None,
                     read => Some(u64::try_from(read).map_err(|_| {
-                        Stop::from(Reply::err("value for ENTRIESREAD must be positive or -1"))
+                        EarlyExit::from(Reply::err("value for ENTRIESREAD must be positive or -1"))
                     })?),
                 };
             } else {
@@ -111,7 +111,7 @@ pub(super) fn xgroup(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
     }
     let options = Options::parse(args, *subcommand)?;
     let (key, name) = (args.at(2), args.at(3));
-    let stream = Editing::open(on, key)?;
+    let stream = StreamEditor::open(on, key)?;
     if !stream.exists() && !options.makes_stream {
         let text = "The XGROUP subcommand requires the key to exist. Note that for CREATE you may \
             want to use the MKSTREAM option to create an empty stream automatically.";
@@ -139,7 +139,7 @@ pub(super) fn xgroup(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
 
 fn create(
     on: &mut WriteContext<'_>,
-    mut stream: Editing<'_>,
+    mut stream: StreamEditor<'_>,
     name: &[u8],
     id: &[u8],
     options: &Options,
@@ -147,14 +147,14 @@ fn create(
 ) -> Outcome {
     let last = match id {
         b"$" => stream.figures.last,
-        id => StreamId::parse_strict(id, Missing::First)?,
+        id => StreamId::parse_strict(id, DefaultSeq::First)?,
     };
     if is_there {
         let text = "BUSYGROUP Consumer Group name already exists";
         return Ok(Reply::Error(ReplyError::own(text)));
     }
     let object = sharing::place(on, &mut stream)?;
-    let read = Counting::of(on.store.format()).given(options.read, &stream.figures);
+    let read = LagRules::of(on.store.format()).given(options.read, &stream.figures);
     GroupEditor::create(on, object, name, last, read)?.close(on)?;
     let key = stream.key();
     stream.close(on)?;
@@ -165,7 +165,7 @@ fn create(
 
 fn destroy(
     on: &mut WriteContext<'_>,
-    mut stream: Editing<'_>,
+    mut stream: StreamEditor<'_>,
     sharing: GroupEditor<'_>,
 ) -> Outcome {
     sharing.destroy(on)?;
@@ -179,16 +179,16 @@ fn destroy(
 
 fn set_id(
     on: &mut WriteContext<'_>,
-    stream: &Editing<'_>,
+    stream: &StreamEditor<'_>,
     mut sharing: GroupEditor<'_>,
     id: &[u8],
     options: &Options,
 ) -> Outcome {
     sharing.group.last = match id {
         b"$" => stream.figures.last,
-        id => StreamId::parse(id, Missing::First)?,
+        id => StreamId::parse(id, DefaultSeq::First)?,
     };
-    sharing.group.read = Counting::of(on.store.format()).given(options.read, &stream.figures);
+    sharing.group.read = LagRules::of(on.store.format()).given(options.read, &stream.figures);
     sharing.close(on)?;
     notify(on, stream.key(), "xgroup-setid");
     Ok(Reply::Ok)

@@ -23,7 +23,7 @@ struct Request<'a> {
 }
 
 impl<'a> Request<'a> {
-    fn parse(args: Args<'a>) -> Result<Option<Self>, crate::context::stop::Stop> {
+    fn parse(args: Args<'a>) -> Result<Option<Self>, crate::context::stop::EarlyExit> {
         if args.len() == 3 {
             return Ok(None);
         }
@@ -88,7 +88,7 @@ fn listed(
     const LISTED_BYTES: usize = 320;
     let listed = most.min(usize::try_from(group.pending).unwrap_or(usize::MAX));
     on.budgeted.keep(listed.saturating_mul(LISTED_BYTES))?;
-    let is_idle = |pending: &super::group::Pending| pending.idle_ms(on.now_ms) >= idle_ms;
+    let is_idle = |pending: &super::group::PendingEntry| pending.idle_ms(on.now_ms) >= idle_ms;
     let found = match consumer {
         None => groups.pending_in(group.number, range, most, is_idle)?,
         Some(name) => match groups.number_of(group.number, name)? {

@@ -5,7 +5,7 @@ use quorate_api::{Args, CommandId, Kind, Reply};
 use super::OPTIONS_FORMAT;
 use super::change::count;
 use super::entry::replies;
-use super::id::{Missing, Range, StreamId};
+use super::id::{DefaultSeq, Range, StreamId};
 use super::request::Request;
 use super::view::{Order, View};
 use crate::context::number;
@@ -64,7 +64,7 @@ pub(super) fn xread(on: &ReadContext<'_>, args: Args<'_>) -> Outcome {
                     <group> <consumer> option.";
                 return Err(Reply::err(text).into());
             }
-            id => StreamId::parse_strict(id, Missing::First)?,
+            id => StreamId::parse_strict(id, DefaultSeq::First)?,
         };
         let Some(stream) = stream else { continue };
         let range = Range::behind(behind);

@@ -6,13 +6,13 @@ use quorate_engine::EngineError;
 
 use super::change::notify;
 use super::deliver::group_of;
-use super::editing::Editing;
+use super::editing::StreamEditor;
 use super::group::{Group, Groups};
-use super::id::{Missing, StreamId};
+use super::id::{DefaultSeq, StreamId};
 use super::sharing::GroupEditor;
 use crate::context::applying::WriteContext;
 use crate::context::number;
-use crate::context::stop::{Outcome, Stop};
+use crate::context::stop::{EarlyExit, Outcome};
 
 /// The reply for an ID without an entry, or one that was not pending.
 const NOT_FOUND: i64 = -1;
@@ -23,7 +23,7 @@ const NEEDED: i64 = 2;
 
 /// What happens when a command removes an entry that a group has not read or not acknowledged.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) enum References {
+pub(super) enum RefPolicy {
     /// KEEPREF: the entry is removed, and stays pending.
     #[default]
     Keep,
@@ -33,7 +33,7 @@ pub(super) enum References {
     Respect,
 }
 
-impl References {
+impl RefPolicy {
     /// The option that `word` names.
     pub(super) fn parse(word: &[u8]) -> Option<Self> {
         let words = [("KEEPREF", Self::Keep), ("DELREF", Self::Delete), ("ACKED", Self::Respect)];
@@ -43,7 +43,7 @@ impl References {
 }
 
 /// A snapshot of all groups of a stream. It does not see later changes.
-pub(super) struct Readers<'k> {
+pub(super) struct GroupStates<'k> {
     key: &'k [u8],
     object: u64,
     groups: Vec<(Vec<u8>, Group)>,
@@ -51,8 +51,11 @@ pub(super) struct Readers<'k> {
     pub(super) read_to: StreamId,
 }
 
-impl<'k> Readers<'k> {
-    pub(super) fn of(on: &WriteContext<'_>, stream: &Editing<'k>) -> Result<Self, EngineError> {
+impl<'k> GroupStates<'k> {
+    pub(super) fn of(
+        on: &WriteContext<'_>,
+        stream: &StreamEditor<'k>,
+    ) -> Result<Self, EngineError> {
         let groups = stream.view(on).groups().map_or(Ok(Vec::new()), |groups| groups.all())?;
         let read_to = groups.iter().map(|(_, group)| group.last).min().unwrap_or(StreamId::MAX);
         // Without an object there are no groups to look up.
@@ -94,15 +97,15 @@ impl<'k> Readers<'k> {
 
 /// `[KEEPREF | DELREF | ACKED] IDS numids id [id ...]`, in any order.
 struct Request<'a> {
-    references: References,
+    references: RefPolicy,
     ids: Vec<&'a [u8]>,
 }
 
 impl<'a> Request<'a> {
-    fn parse(args: Args<'a>, from: usize) -> Result<Self, Stop> {
+    fn parse(args: Args<'a>, from: usize) -> Result<Self, EarlyExit> {
         let (mut references, mut ids, mut rest) = (None, Vec::new(), args.iter_from(from));
         while let Some(word) = rest.next() {
-            if let (Some(named), None) = (References::parse(word), references) {
+            if let (Some(named), None) = (RefPolicy::parse(word), references) {
                 references = Some(named);
                 continue;
             }
@@ -123,8 +126,8 @@ impl<'a> Request<'a> {
         Ok(Self { references: references.unwrap_or_default(), ids })
     }
 
-    fn parsed_ids(&self) -> Result<Vec<StreamId>, Stop> {
-        self.ids.iter().map(|id| StreamId::parse_strict(id, Missing::First)).collect()
+    fn parsed_ids(&self) -> Result<Vec<StreamId>, EarlyExit> {
+        self.ids.iter().map(|id| StreamId::parse_strict(id, DefaultSeq::First)).collect()
     }
 
     fn none_found(&self) -> Reply {
@@ -135,15 +138,16 @@ impl<'a> Request<'a> {
 /// Deletes the entries with these `ids`, as far as `references` allows; returns the reply for each.
 fn delete(
     on: &mut WriteContext<'_>,
-    mut stream: Editing<'_>,
+    mut stream: StreamEditor<'_>,
     ids: &[StreamId],
-    references: References,
+    references: RefPolicy,
 ) -> Result<Vec<i64>, EngineError> {
-    let readers = (references != References::Keep).then(|| Readers::of(on, &stream)).transpose()?;
-    if let (References::Delete, Some(readers)) = (references, &readers) {
+    let readers =
+        (references != RefPolicy::Keep).then(|| GroupStates::of(on, &stream)).transpose()?;
+    if let (RefPolicy::Delete, Some(readers)) = (references, &readers) {
         readers.forget(on, ids)?;
     }
-    let respected = readers.filter(|_| references == References::Respect);
+    let respected = readers.filter(|_| references == RefPolicy::Respect);
     let mut outcomes = Vec::with_capacity(ids.len());
     for &id in ids {
         outcomes.push(match &respected {
@@ -162,7 +166,7 @@ fn delete(
 
 /// XDELEX key [KEEPREF | DELREF | ACKED] IDS numids id [id ...].
 pub(super) fn xdelex(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
-    let stream = Editing::open(on, args.at(1))?;
+    let stream = StreamEditor::open(on, args.at(1))?;
     let request = Request::parse(args, 2)?;
     if !stream.exists() {
         return Ok(request.none_found());
@@ -173,7 +177,7 @@ pub(super) fn xdelex(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
 
 /// XACKDEL key group [KEEPREF | DELREF | ACKED] IDS numids id [id ...].
 pub(super) fn xackdel(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
-    let stream = Editing::open(on, args.at(1))?;
+    let stream = StreamEditor::open(on, args.at(1))?;
     let request = Request::parse(args, 3)?;
     let Some(sharing) = group_of(on, &stream, args.at(2))? else { return Ok(request.none_found()) };
     let mut ids = request.parsed_ids()?;

@@ -8,12 +8,12 @@ use quorate_api::{Args, Reply};
 
 use super::change::count;
 use super::deliver::{group_of, no_key_or_group};
-use super::editing::Editing;
-use super::group::Pending;
-use super::id::{Missing, StreamId};
+use super::editing::StreamEditor;
+use super::group::PendingEntry;
+use super::id::{DefaultSeq, StreamId};
 use crate::context::applying::WriteContext;
 use crate::context::number;
-use crate::context::stop::{Outcome, Stop};
+use crate::context::stop::{EarlyExit, Outcome};
 
 /// The name of the consumer that owns released entries.
 pub(super) const NOBODY: &[u8] = b"";
@@ -22,7 +22,7 @@ const DELIVERIES_MAX: u64 = i64::MAX.unsigned_abs();
 
 /// How XNACK changes an entry's delivery count.
 #[derive(Clone, Copy)]
-enum Deliveries {
+enum NackMode {
     /// SILENT: the last delivery does not count.
     OneLess,
     /// FAIL: the delivery count is unchanged.
@@ -32,19 +32,19 @@ enum Deliveries {
 }
 
 struct Request {
-    deliveries: Deliveries,
+    deliveries: NackMode,
     ids: Vec<StreamId>,
     /// Entries that are not pending become pending.
     force: bool,
 }
 
 impl Request {
-    fn parse(args: Args<'_>) -> Result<Self, Stop> {
-        let wrong = |text: &str| Stop::from(Reply::err(text.to_owned()));
+    fn parse(args: Args<'_>) -> Result<Self, EarlyExit> {
+        let wrong = |text: &str| EarlyExit::from(Reply::err(text.to_owned()));
         let deliveries = match args.at(3).to_ascii_uppercase().as_slice() {
-            b"SILENT" => Deliveries::OneLess,
-            b"FAIL" => Deliveries::Same,
-            b"FATAL" => Deliveries::These(DELIVERIES_MAX),
+            b"SILENT" => NackMode::OneLess,
+            b"FAIL" => NackMode::Same,
+            b"FATAL" => NackMode::These(DELIVERIES_MAX),
             _ => return Err(wrong("mode must be SILENT, FAIL, or FATAL")),
         };
         let mut request = Self { deliveries, ids: Vec::new(), force: false };
@@ -56,7 +56,7 @@ impl Request {
             } else if is("RETRYCOUNT") && rest.len() > 0 {
                 let count = u64::try_from(number::parse_or_error(rest.next().unwrap_or_default())?);
                 let count = count.map_err(|_| wrong("Invalid RETRYCOUNT value, must be >= 0"))?;
-                request.deliveries = Deliveries::These(count);
+                request.deliveries = NackMode::These(count);
             } else if is("IDS") && rest.len() > 0 {
                 let count = number::parse(rest.next().unwrap_or_default());
                 let Some(count @ 1..) = count.and_then(|count| usize::try_from(count).ok()) else {
@@ -74,7 +74,7 @@ impl Request {
         if ids.is_empty() {
             return Err(wrong("syntax error, expected IDS keyword"));
         }
-        let ids = ids.into_iter().map(|id| StreamId::parse_strict(id, Missing::First));
+        let ids = ids.into_iter().map(|id| StreamId::parse_strict(id, DefaultSeq::First));
         request.ids = ids.collect::<Result<_, _>>()?;
         Ok(request)
     }
@@ -82,7 +82,7 @@ impl Request {
 
 /// XNACK key group SILENT | FAIL | FATAL IDS numids id [id ...] [RETRYCOUNT count] [FORCE].
 pub(super) fn xnack(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
-    let stream = Editing::open(on, args.at(1))?;
+    let stream = StreamEditor::open(on, args.at(1))?;
     let Some(mut sharing) = group_of(on, &stream, args.at(2))? else {
         return Err(no_key_or_group(args.at(1), args.at(2), ""));
     };
@@ -96,13 +96,13 @@ pub(super) fn xnack(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
         // Cap the count: unlike in Redis, a delivery after FATAL raises it past the maximum.
         let before = old.map_or(0, |old| old.count.min(DELIVERIES_MAX));
         let count = match request.deliveries {
-            Deliveries::OneLess => before.saturating_sub(1),
-            Deliveries::Same => before,
-            Deliveries::These(count) => count,
+            NackMode::OneLess => before.saturating_sub(1),
+            NackMode::Same => before,
+            NackMode::These(count) => count,
         };
         let consumer = nobody.map_or_else(|| sharing.see_quietly(on, NOBODY), Ok)?;
         nobody = Some(consumer);
-        sharing.give(on, id, old, Pending { consumer, delivered_ms: 0, count })?;
+        sharing.give(on, id, old, PendingEntry { consumer, delivered_ms: 0, count })?;
         released += 1;
     }
     if released > 0 {

@@ -5,8 +5,8 @@ use std::time::Duration;
 use quorate_api::{Args, Reply};
 
 use crate::context::number;
-use crate::context::patience::Patience;
-use crate::context::stop::Stop;
+use crate::context::patience::BlockTimeout;
+use crate::context::stop::EarlyExit;
 
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Request<'a> {
@@ -21,7 +21,7 @@ pub(super) struct Request<'a> {
     /// ones.
     pub(super) claim_ms: Option<u64>,
     /// How long to wait if there are no entries.
-    pub(super) patience: Option<Patience>,
+    pub(super) patience: Option<BlockTimeout>,
     /// The argument with the first key, and the number of keys; the same number of IDs follows.
     keys: (usize, usize),
 }
@@ -33,7 +33,7 @@ impl<'a> Request<'a> {
         name: &str,
         of_group: bool,
         knows_claim: bool,
-    ) -> Result<Self, Stop> {
+    ) -> Result<Self, EarlyExit> {
         let mut request = Self {
             args,
             group: None,
@@ -54,7 +54,7 @@ impl<'a> Request<'a> {
                 let text = format!(
                     "The {option} option is only supported by XREADGROUP. You called XREAD instead."
                 );
-                Err(Stop::from(Reply::err(text)))
+                Err(EarlyExit::from(Reply::err(text)))
             };
             if is("BLOCK") && left > 0 {
                 request.patience = Some(patience(args.at(at + 1))?);
@@ -113,18 +113,18 @@ impl<'a> Request<'a> {
 }
 
 /// Parses a number of milliseconds; 0 means no limit.
-fn patience(text: &[u8]) -> Result<Patience, Stop> {
-    let wrong = |what: &str| Stop::from(Reply::err(format!("timeout is {what}")));
+fn patience(text: &[u8]) -> Result<BlockTimeout, EarlyExit> {
+    let wrong = |what: &str| EarlyExit::from(Reply::err(format!("timeout is {what}")));
     let timeout = number::parse(text).ok_or_else(|| wrong("not an integer or out of range"))?;
     match u64::try_from(timeout) {
-        Ok(0) => Ok(Patience::Forever),
-        Ok(timeout) => Ok(Patience::For(Duration::from_millis(timeout))),
+        Ok(0) => Ok(BlockTimeout::Forever),
+        Ok(timeout) => Ok(BlockTimeout::For(Duration::from_millis(timeout))),
         Err(_) => Err(wrong("negative")),
     }
 }
 
-fn idle_time(text: &[u8]) -> Result<u64, Stop> {
-    let wrong = |what: &str| Stop::from(Reply::err(format!("min-idle-time {what}")));
+fn idle_time(text: &[u8]) -> Result<u64, EarlyExit> {
+    let wrong = |what: &str| EarlyExit::from(Reply::err(format!("min-idle-time {what}")));
     let idle_ms = number::parse(text).ok_or_else(|| wrong("is not an integer or out of range"))?;
     u64::try_from(idle_ms).map_err(|_| wrong("must be a positive integer"))
 }

@@ -7,11 +7,11 @@ use std::collections::btree_map::Entry;
 use quorate_api::Reply;
 use quorate_engine::EngineError;
 
-use super::editing::Editing;
-use super::group::{Consumer, Group, Groups, Pending};
+use super::editing::StreamEditor;
+use super::group::{Consumer, Group, Groups, PendingEntry};
 use super::id::StreamId;
 use crate::context::applying::WriteContext;
-use crate::context::stop::Stop;
+use crate::context::stop::EarlyExit;
 use crate::layout::codec::Decoder;
 use crate::layout::space::damaged;
 use crate::store::changes::KeyChange;
@@ -59,7 +59,7 @@ impl<'a> GroupEditor<'a> {
         name: &'a [u8],
         last: StreamId,
         read: Option<u64>,
-    ) -> Result<Self, Stop> {
+    ) -> Result<Self, EarlyExit> {
         let number = next_number(on, object)?;
         let group = Group { number, last, read, pending: 0, consumers: 0 };
         Ok(Self { object, key: None, name, group, first: None, others: BTreeMap::new() })
@@ -84,7 +84,7 @@ impl<'a> GroupEditor<'a> {
 
     /// The number of the consumer called `name`, which is created if necessary. Notes that it was
     /// seen now.
-    pub(super) fn see(&mut self, on: &mut WriteContext<'_>, name: &[u8]) -> Result<u32, Stop> {
+    pub(super) fn see(&mut self, on: &mut WriteContext<'_>, name: &[u8]) -> Result<u32, EarlyExit> {
         let now_ms = on.now_ms;
         if let Some(consumer) = self.find(on, name)? {
             consumer.seen_ms = now_ms;
@@ -108,7 +108,7 @@ impl<'a> GroupEditor<'a> {
         &mut self,
         on: &mut WriteContext<'_>,
         name: &[u8],
-    ) -> Result<u32, Stop> {
+    ) -> Result<u32, EarlyExit> {
         let key = self.key.take();
         let number = self.see(on, name);
         self.key = key;
@@ -139,7 +139,7 @@ impl<'a> GroupEditor<'a> {
         &self,
         on: &WriteContext<'_>,
         id: StreamId,
-    ) -> Result<Option<Pending>, EngineError> {
+    ) -> Result<Option<PendingEntry>, EngineError> {
         self.groups(on).pending(self.group.number, id)
     }
 
@@ -149,8 +149,8 @@ impl<'a> GroupEditor<'a> {
         &mut self,
         on: &mut WriteContext<'_>,
         id: StreamId,
-        old: Option<Pending>,
-        new: Pending,
+        old: Option<PendingEntry>,
+        new: PendingEntry,
     ) -> Result<(), EngineError> {
         let key = Groups::pending_key(self.object, self.group.number, id);
         on.store.put_with(key.as_slice(), |out| new.encode(out))?;
@@ -184,7 +184,7 @@ impl<'a> GroupEditor<'a> {
         &mut self,
         on: &mut WriteContext<'_>,
         id: StreamId,
-        pending: Pending,
+        pending: PendingEntry,
     ) -> Result<(), EngineError> {
         let key = Groups::pending_key(self.object, self.group.number, id);
         on.store.delete(key.as_slice())?;
@@ -261,7 +261,7 @@ impl<'a> GroupEditor<'a> {
 /// necessary.
 pub(super) fn place(
     on: &mut WriteContext<'_>,
-    stream: &mut Editing<'_>,
+    stream: &mut StreamEditor<'_>,
 ) -> Result<u64, EngineError> {
     if let Some(object) = stream.object() {
         return Ok(object);
@@ -273,7 +273,7 @@ pub(super) fn place(
 }
 
 /// A number that no group and no consumer of the stream has ever had.
-fn next_number(on: &mut WriteContext<'_>, object: u64) -> Result<u32, Stop> {
+fn next_number(on: &mut WriteContext<'_>, object: u64) -> Result<u32, EarlyExit> {
     let key = Groups::next_key(object);
     let found = on.store.engine().get(key.as_slice())?;
     let number = match found {
@@ -290,7 +290,7 @@ fn next_number(on: &mut WriteContext<'_>, object: u64) -> Result<u32, Stop> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::layout::copies::Copies;
+    use crate::layout::copies::CopyArena;
     use crate::testing::TestKeyspace;
 
     /// The digest after a command that changes these consumers, in this order.
@@ -301,7 +301,7 @@ mod tests {
             play.run(&format!("XGROUP CREATECONSUMER s g {name}"));
         }
         play.entry(|keyspace| {
-            let (store, copies) = (&mut keyspace.store, &Copies::default());
+            let (store, copies) = (&mut keyspace.store, &CopyArena::default());
             let on = &mut WriteContext {
                 store,
                 copies,
@@ -311,7 +311,7 @@ mod tests {
                 name: "",
                 seed: 0,
             };
-            let object = Editing::open(on, b"s").unwrap().object().unwrap();
+            let object = StreamEditor::open(on, b"s").unwrap().object().unwrap();
             let mut sharing = GroupEditor::open(on, (b"s", object), b"g").unwrap().unwrap();
             for name in consumers {
                 sharing.find(on, name.as_bytes()).unwrap().unwrap().seen_ms += 1;

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::testing::{Dice, START_MS, TestKeyspace, audit, play, play_on};
+use crate::testing::{START_MS, TestKeyspace, TestRng, audit, play, play_on};
 
 const WRONG_TYPE: &str = "(WrongType) Operation against a key holding the wrong kind of value";
 const INVALID: &str = "(Err) Invalid stream ID specified as stream command argument";
@@ -235,12 +235,18 @@ fn xsetid_sets_the_last_id_only_to_a_valid_value() {
 type Model = BTreeMap<u64, String>;
 
 /// Runs one random command on both the stream and its model, and compares the replies.
-fn step(play: &mut TestKeyspace, model: &mut Model, last: &mut u64, dice: &mut Dice, grows: bool) {
-    let value = "v".repeat(usize::try_from(dice.below(30)).unwrap());
-    let nth = usize::try_from(dice.below(model.len() as u64 + 1)).unwrap();
-    match dice.below(if grows { 8 } else { 16 }) {
+fn step(
+    play: &mut TestKeyspace,
+    model: &mut Model,
+    last: &mut u64,
+    rng: &mut TestRng,
+    grows: bool,
+) {
+    let value = "v".repeat(usize::try_from(rng.below(30)).unwrap());
+    let nth = usize::try_from(rng.below(model.len() as u64 + 1)).unwrap();
+    match rng.below(if grows { 8 } else { 16 }) {
         0..=6 => {
-            *last += 1 + dice.below(3);
+            *last += 1 + rng.below(3);
             let said = play.say(&format!("XADD s {last} f \"{value}\""));
             assert_eq!(said, format!("\"{last}-0\""));
             model.insert(*last, value);
@@ -251,7 +257,7 @@ fn step(play: &mut TestKeyspace, model: &mut Model, last: &mut u64, dice: &mut D
             assert_eq!(play.say(&format!("XDEL s {id}")), removed.to_string());
         }
         9 => {
-            let kept = model.split_off(&(last.saturating_sub(dice.below(900))));
+            let kept = model.split_off(&(last.saturating_sub(rng.below(900))));
             let id = kept.keys().next().copied().unwrap_or(*last + 1);
             assert_eq!(play.say(&format!("XTRIM s MINID {id}")), model.len().to_string());
             *model = kept;
@@ -267,7 +273,7 @@ fn step(play: &mut TestKeyspace, model: &mut Model, last: &mut u64, dice: &mut D
             }
         }
         _ => {
-            let from = dice.below(*last + 2);
+            let from = rng.below(*last + 2);
             let said: Vec<_> = model.range(from..).take(3).map(shown).collect();
             let reply = play.say(&format!("XRANGE s {from} + COUNT 3"));
             assert_eq!(reply, format!("[{}]", said.join(" ")));
@@ -286,10 +292,10 @@ fn shown((id, value): (&u64, &String)) -> String {
 fn small_and_large_streams_match_a_model() {
     for seed in 0..4 {
         println!("seed {seed}");
-        let (mut play, mut dice) = (TestKeyspace::default(), Dice(seed));
+        let (mut play, mut rng) = (TestKeyspace::default(), TestRng(seed));
         let (mut model, mut last) = (Model::new(), 0);
         for number in 0..900 {
-            step(&mut play, &mut model, &mut last, &mut dice, number < 300);
+            step(&mut play, &mut model, &mut last, &mut rng, number < 300);
             if number % 50 == 0 {
                 let all: Vec<_> = model.iter().map(shown).collect();
                 assert_eq!(play.say("XRANGE s - +"), format!("[{}]", all.join(" ")));

@@ -6,14 +6,14 @@ use quorate_api::{Args, Reply};
 use quorate_engine::EngineError;
 
 use super::OPTIONS_FORMAT;
-use super::editing::Editing;
-use super::id::{Missing, Range, StreamId};
+use super::editing::StreamEditor;
+use super::id::{DefaultSeq, Range, StreamId};
 use super::reach::count;
-use super::references::{Readers, References};
+use super::references::{GroupStates, RefPolicy};
 use super::view::{Order, View};
 use crate::context::applying::WriteContext;
 use crate::context::number;
-use crate::context::stop::Stop;
+use crate::context::stop::EarlyExit;
 
 /// With `~`, entries are removed in groups of this size, which is that of a node in Redis' tree.
 const WHOLE: u64 = 100;
@@ -35,7 +35,7 @@ pub(super) struct Trim {
     bound: Option<Bound>,
     is_approximate: bool,
     limit: Option<u64>,
-    references: Option<References>,
+    references: Option<RefPolicy>,
     knows_references: bool,
 }
 
@@ -46,7 +46,7 @@ impl Trim {
     }
 
     /// Parses the trim options of XADD or XTRIM, wherever they are among the command's options.
-    pub(super) fn of(args: Args<'_>) -> Result<Self, Stop> {
+    pub(super) fn of(args: Args<'_>) -> Result<Self, EarlyExit> {
         let (mut trim, mut at) = (Self::in_format(OPTIONS_FORMAT), 2);
         // In XADD, NOMKSTREAM may come before the ID, and fields come after it.
         while let Some(word) = args.get(at).filter(|word| *word != b"*") {
@@ -66,7 +66,7 @@ impl Trim {
 
     /// Returns the maximum number of entries that trimming may examine.
     pub(super) fn reach(&self) -> u64 {
-        let passes_some = self.bound.is_some() && self.references == Some(References::Respect);
+        let passes_some = self.bound.is_some() && self.references == Some(RefPolicy::Respect);
         if passes_some { u64::MAX } else { self.most() }
     }
 
@@ -82,18 +82,22 @@ impl Trim {
 
     /// Parses the option at argument `at`, if it is a trim option. Returns the index of the next
     /// argument.
-    pub(super) fn take_option(&mut self, args: Args<'_>, at: usize) -> Result<Option<usize>, Stop> {
+    pub(super) fn take_option(
+        &mut self,
+        args: Args<'_>,
+        at: usize,
+    ) -> Result<Option<usize>, EarlyExit> {
         let is = |word: &str| args.at(at).eq_ignore_ascii_case(word.as_bytes());
         let (is_length, is_id, is_limit) = (is("MAXLEN"), is("MINID"), is("LIMIT"));
         if args.get(at + 1).is_none() || !(is_length || is_id || is_limit) {
             let is_open = self.knows_references && self.references.is_none();
-            let named = References::parse(args.at(at)).filter(|_| is_open);
+            let named = RefPolicy::parse(args.at(at)).filter(|_| is_open);
             self.references = self.references.or(named);
             return Ok(named.map(|_| at + 1));
         }
         if is_limit {
             let limit = number::parse_or_error(args.at(at + 1))?;
-            let negative = |_| Stop::from(Reply::err("The LIMIT argument must be >= 0."));
+            let negative = |_| EarlyExit::from(Reply::err("The LIMIT argument must be >= 0."));
             self.limit = Some(u64::try_from(limit).map_err(negative)?);
             return Ok(Some(at + 2));
         }
@@ -105,16 +109,16 @@ impl Trim {
         let at = if has_sign { at + 2 } else { at + 1 };
         self.bound = Some(if is_length {
             let length = number::parse_or_error(args.at(at))?;
-            let negative = |_| Stop::from(Reply::err("The MAXLEN argument must be >= 0."));
+            let negative = |_| EarlyExit::from(Reply::err("The MAXLEN argument must be >= 0."));
             Bound::Length(u64::try_from(length).map_err(negative)?)
         } else {
-            Bound::Id(StreamId::parse_strict(args.at(at), Missing::First)?)
+            Bound::Id(StreamId::parse_strict(args.at(at), DefaultSeq::First)?)
         });
         Ok(Some(at + 1))
     }
 
     /// Refuses options that contradict each other.
-    pub(super) fn check(&self, is_needed: bool) -> Result<(), Stop> {
+    pub(super) fn check(&self, is_needed: bool) -> Result<(), EarlyExit> {
         if self.bound.is_none() && self.limit.is_some_and(|limit| limit > 0) {
             return Err(syntax("LIMIT cannot be used without specifying a trimming strategy"));
         }
@@ -131,9 +135,9 @@ impl Trim {
     pub(super) fn apply(
         &self,
         on: &mut WriteContext<'_>,
-        stream: &mut Editing<'_>,
+        stream: &mut StreamEditor<'_>,
     ) -> Result<u64, EngineError> {
-        if let Some(references @ (References::Delete | References::Respect)) = self.references {
+        if let Some(references @ (RefPolicy::Delete | RefPolicy::Respect)) = self.references {
             return self.apply_to_each(on, stream, references);
         }
         let limit = self.most();
@@ -161,8 +165,8 @@ impl Trim {
     fn apply_to_each(
         &self,
         on: &mut WriteContext<'_>,
-        stream: &mut Editing<'_>,
-        references: References,
+        stream: &mut StreamEditor<'_>,
+        references: RefPolicy,
     ) -> Result<u64, EngineError> {
         let (too_many, last) = match self.bound {
             None => (0, None),
@@ -173,7 +177,7 @@ impl Trim {
         };
         let most = too_many.min(self.most());
         let Some(last) = last.filter(|_| most > 0) else { return Ok(0) };
-        let (readers, respects) = (Readers::of(on, stream)?, references == References::Respect);
+        let (readers, respects) = (GroupStates::of(on, stream)?, references == RefPolicy::Respect);
         let last = if respects { last.min(readers.read_to) } else { last };
         let (mut ids, mut failed) = (Vec::new(), None);
         let range = Range { first: StreamId::MIN, last };
@@ -207,6 +211,6 @@ fn in_front_of(stream: &View<'_>, id: StreamId, most: u64) -> Result<u64, Engine
     count(stream, Range { first: StreamId::MIN, last }, most)
 }
 
-fn syntax(text: &str) -> Stop {
+fn syntax(text: &str) -> EarlyExit {
     Reply::err(format!("syntax error, {text}")).into()
 }

@@ -3,13 +3,13 @@
 
 use std::ops::ControlFlow;
 
-use quorate_engine::{EngineError, Found, Reader};
+use quorate_engine::{EngineError, FoundValue, Reader};
 
 use super::entry::Entry;
 use super::group::Groups;
 use super::id::{Range, StreamId};
 use crate::layout::codec::Decoder;
-use crate::layout::copies::Copies;
+use crate::layout::copies::CopyArena;
 use crate::layout::record::Record;
 use crate::layout::space::{self, KeyBuf, damaged};
 use crate::types::packed;
@@ -85,7 +85,7 @@ pub(super) enum Order {
 }
 
 /// Receives entries, each with its ID and its fields; `Break` ends the visit.
-type Visitor<'a> = &'a mut dyn FnMut(StreamId, &Found<'_>) -> ControlFlow<()>;
+type Visitor<'a> = &'a mut dyn FnMut(StreamId, &FoundValue<'_>) -> ControlFlow<()>;
 
 pub(crate) struct View<'a> {
     pub(super) reader: &'a dyn Reader,
@@ -122,7 +122,7 @@ impl<'a> View<'a> {
             return Ok(());
         }
         let mut malformed = false;
-        let mut show = |id: &[u8], value: &Found<'_>| {
+        let mut show = |id: &[u8], value: &FoundValue<'_>| {
             let Some(id) = StreamId::take(&mut Decoder::new(id)) else {
                 malformed = true;
                 return ControlFlow::Break(());
@@ -136,7 +136,7 @@ impl<'a> View<'a> {
                     elements.reverse();
                 }
                 for element in elements {
-                    if show(element.name, &Found::Small(element.value)).is_break() {
+                    if show(element.name, &FoundValue::Small(element.value)).is_break() {
                         break;
                     }
                 }
@@ -144,7 +144,7 @@ impl<'a> View<'a> {
             Form::Spread(object) => {
                 let (from, mut to) = (key(object, first), key(object, last));
                 to.push(&[0]);
-                let mut show = |key: &[u8], value: &Found<'_>| {
+                let mut show = |key: &[u8], value: &FoundValue<'_>| {
                     show(key.get(ID_AT..).unwrap_or_default(), value)
                 };
                 match order {
@@ -166,7 +166,7 @@ impl<'a> View<'a> {
         range: Range,
         order: Order,
         count: usize,
-        copies: &Copies,
+        copies: &CopyArena,
     ) -> Result<Vec<Entry>, EngineError> {
         let mut entries = Vec::new();
         if count > 0 {
@@ -201,7 +201,11 @@ impl<'a> View<'a> {
     }
 
     /// The entry with this ID.
-    pub(super) fn get(&self, id: StreamId, copies: &Copies) -> Result<Option<Entry>, EngineError> {
+    pub(super) fn get(
+        &self,
+        id: StreamId,
+        copies: &CopyArena,
+    ) -> Result<Option<Entry>, EngineError> {
         match self.form {
             Form::Packed(_) => Ok(self.entries(Range::only(id), Order::Forwards, 1, copies)?.pop()),
             Form::Spread(object) => {

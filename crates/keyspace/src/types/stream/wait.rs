@@ -6,7 +6,7 @@ use std::ops::ControlFlow;
 use quorate_api::{Args, CommandId as Id, Kind, Spec};
 use quorate_engine::EngineError;
 
-use super::group::Pending;
+use super::group::PendingEntry;
 use super::id::Range;
 use super::request::Request;
 use super::view::{Order, View};
@@ -38,7 +38,7 @@ pub(crate) fn first_delivery_ms(
     let Some(group) = groups.find(group)? else { return Ok(None) };
     let mut pending = groups.pending_in(group.number, Range::ALL, usize::MAX, |_| true)?;
     pending.sort_by_key(|(_, pending)| pending.delivered_ms);
-    for (id, Pending { delivered_ms, .. }) in pending {
+    for (id, PendingEntry { delivered_ms, .. }) in pending {
         if stream.has(id)? {
             return Ok(Some(delivered_ms));
         }

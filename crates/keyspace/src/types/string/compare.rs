@@ -6,7 +6,7 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use crate::context::applying::WriteContext;
 use crate::context::reading::ReadContext;
-use crate::context::stop::{Outcome, Stop, wrong_arity};
+use crate::context::stop::{EarlyExit, Outcome, wrong_arity};
 
 /// From this cluster format on, SET supports comparisons other than IFEQ.
 const COMPARISONS_FORMAT: u64 = 3;
@@ -40,7 +40,7 @@ impl<'a> Comparison<'a> {
     }
 
     /// True when the condition holds for `value`. A missing value never counts as equal.
-    pub(crate) fn holds(&self, value: Option<&[u8]>) -> Result<bool, Stop> {
+    pub(crate) fn holds(&self, value: Option<&[u8]>) -> Result<bool, EarlyExit> {
         let is_equal = match value {
             None => false,
             Some(value) if !self.of_digest => value == self.with,

@@ -6,7 +6,7 @@ use quorate_api::{Args, CommandId, Reply};
 use crate::context::applying::WriteContext;
 use crate::context::long_double::LongDouble;
 use crate::context::number::{self, Decimal};
-use crate::context::stop::{Outcome, Stop};
+use crate::context::stop::{EarlyExit, Outcome};
 use crate::layout::record::{Encoding, Record};
 use crate::store::event::Event;
 
@@ -49,7 +49,8 @@ fn add(on: &mut WriteContext<'_>, key: &[u8], increment: i64) -> Outcome {
 /// INCRBYFLOAT key increment.
 pub(crate) fn incrbyfloat(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
     let parse = |text: &[u8]| {
-        LongDouble::parse(text).ok_or_else(|| Stop::from(Reply::err("value is not a valid float")))
+        LongDouble::parse(text)
+            .ok_or_else(|| EarlyExit::from(Reply::err("value is not a valid float")))
     };
     let place = on.place(args.at(1));
     let old = on.find_string(&place)?;

@@ -5,7 +5,7 @@ use quorate_api::{Args, Reply};
 
 use super::compare::Comparison;
 use crate::context::expiry::Time;
-use crate::context::stop::Stop;
+use crate::context::stop::EarlyExit;
 
 /// The condition for setting a value.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -51,7 +51,7 @@ impl<'a> SetOptions<'a> {
     }
 
     /// The options from argument `at` on.
-    pub(crate) fn parse(args: Args<'a>, mut at: usize) -> Result<Self, Stop> {
+    pub(crate) fn parse(args: Args<'a>, mut at: usize) -> Result<Self, EarlyExit> {
         let mut options = Self::default();
         while let Some(word) = args.get(at) {
             at += 1;
@@ -86,7 +86,7 @@ impl<'a> SetOptions<'a> {
 }
 
 /// The option of GETEX, from argument 2 on.
-pub(crate) fn parse_getex(args: Args<'_>) -> Result<Expiry<'_>, Stop> {
+pub(crate) fn parse_getex(args: Args<'_>) -> Result<Expiry<'_>, EarlyExit> {
     let mut found = Expiry::Unsaid;
     let mut at = 2;
     while let Some(word) = args.get(at) {

@@ -7,7 +7,7 @@ use quorate_engine::Patch;
 use crate::context::applying::WriteContext;
 use crate::context::number;
 use crate::context::reading::ReadContext;
-use crate::context::stop::{Outcome, Stop};
+use crate::context::stop::{EarlyExit, Outcome};
 use crate::layout::record::{Encoding, Record};
 use crate::store::KeyLocation;
 use crate::store::event::Event;
@@ -54,7 +54,7 @@ pub(crate) fn put_parts(
     mut old: Option<Record<'static>>,
     patches: &[Patch<'_>],
     event: Event,
-) -> Result<usize, Stop> {
+) -> Result<usize, EarlyExit> {
     let ends = patches.iter().map(|patch| patch.offset.saturating_add(patch.bytes.len()));
     let end = ends.max().unwrap_or_default();
     WriteContext::check_length(end)?;

@@ -6,9 +6,9 @@ use quorate_engine::EngineError;
 
 use super::options::{Condition, Expiry, SetOptions};
 use crate::context::applying::{Lifetime, WriteContext};
-use crate::context::expiry::{Origin, Time, Unit};
+use crate::context::expiry::{Time, TimeBase, Unit};
 use crate::context::number;
-use crate::context::stop::{Outcome, Stop, wrong_arity};
+use crate::context::stop::{EarlyExit, Outcome, wrong_arity};
 use crate::layout::record::Record;
 use crate::store::hint;
 
@@ -23,7 +23,7 @@ pub(crate) fn is_unconditional(args: Args<'_>) -> bool {
 }
 
 #[inline]
-fn lifetime(expiry: Expiry<'_>, now_ms: u64, name: &str) -> Result<Lifetime, Stop> {
+fn lifetime(expiry: Expiry<'_>, now_ms: u64, name: &str) -> Result<Lifetime, EarlyExit> {
     Ok(match expiry {
         Expiry::At(time) => Lifetime::Until(time.positive(now_ms, name)?),
         Expiry::Keep => Lifetime::Kept,
@@ -85,7 +85,7 @@ pub(crate) fn setnx(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
 /// SETEX key seconds value, PSETEX key milliseconds value.
 pub(crate) fn setex(on: &mut WriteContext<'_>, id: CommandId, args: Args<'_>) -> Outcome {
     let unit = if id == CommandId::Setex { Unit::Seconds } else { Unit::Milliseconds };
-    let time = Time { text: args.at(2), unit, origin: Origin::Timestamp };
+    let time = Time { text: args.at(2), unit, origin: TimeBase::Timestamp };
     let expire_ms = time.positive(on.now_ms, on.name)?;
     WriteContext::check_length(args.at(3).len())?;
     let place = on.place(args.at(1));
@@ -108,7 +108,7 @@ fn pairs<'a>(args: Args<'a>) -> impl Iterator<Item = (&'a [u8], &'a [u8])> + use
     args.iter_from(1).step_by(2).zip(args.iter_from(2).step_by(2))
 }
 
-fn overwrite_all(on: &mut WriteContext<'_>, args: Args<'_>) -> Result<(), Stop> {
+fn overwrite_all(on: &mut WriteContext<'_>, args: Args<'_>) -> Result<(), EarlyExit> {
     for (nth, (key, value)) in pairs(args).enumerate() {
         if hint::is_worth_it(nth, args) {
             on.store.expect(on.db, args.iter_from(1 + 2 * nth).step_by(2));
@@ -119,7 +119,7 @@ fn overwrite_all(on: &mut WriteContext<'_>, args: Args<'_>) -> Result<(), Stop> 
 }
 
 /// Refuses invalid arguments of MSET and MSETNX before anything is changed.
-fn check_pairs(on: &WriteContext<'_>, args: Args<'_>) -> Result<(), Stop> {
+fn check_pairs(on: &WriteContext<'_>, args: Args<'_>) -> Result<(), EarlyExit> {
     if args.len().is_multiple_of(2) {
         return Err(wrong_arity(on.name).into());
     }

@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex};
 
 use bytes::{Bytes, BytesMut};
 use quorate_engine::engine::Visitor;
-use quorate_engine::{Engine, EngineError, EngineStats, Found, MemoryEngine, Reader, View};
+use quorate_engine::{Engine, EngineError, EngineStats, FoundValue, MemoryEngine, Reader, View};
 
 /// The records and bytes that commands have accessed.
 #[derive(Clone, Copy, Debug, Default)]
@@ -17,22 +17,22 @@ pub(crate) struct Cost {
 }
 
 #[derive(Default)]
-pub(crate) struct Counting {
+pub(crate) struct CountingEngine {
     engine: MemoryEngine,
     pub(crate) cost: Arc<Mutex<Cost>>,
     /// The address of the last value that was looked up. Writing that value again copies nothing.
     lent: Cell<usize>,
 }
 
-impl Counting {
+impl CountingEngine {
     fn count(&self, bytes: usize) {
         let mut cost = self.cost.lock().unwrap();
         (cost.records, cost.bytes) = (cost.records + 1, cost.bytes + bytes as u64);
     }
 }
 
-impl Reader for Counting {
-    fn get(&self, key: &[u8]) -> Result<Option<Found<'_>>, EngineError> {
+impl Reader for CountingEngine {
+    fn get(&self, key: &[u8]) -> Result<Option<FoundValue<'_>>, EngineError> {
         self.count(0);
         let found = self.engine.get(key)?;
         self.lent.set(found.as_ref().map_or(0, |value| value.as_ptr().addr()));
@@ -54,7 +54,7 @@ impl Reader for Counting {
     }
 }
 
-impl Engine for Counting {
+impl Engine for CountingEngine {
     fn put(&mut self, key: &[u8], value: Bytes) -> Result<(), EngineError> {
         self.count(if value.as_ptr().addr() == self.lent.take() { 0 } else { value.len() });
         self.engine.put(key, value)

@@ -4,14 +4,14 @@
 use std::sync::{Arc, Mutex};
 
 use quorate_api::{OwnedArgs, Spec, command};
-use quorate_keyspace::{Budget, CLUSTER_FORMAT, Keyspace, Moment};
+use quorate_keyspace::{Budget, CLUSTER_FORMAT, EntryStamp, Keyspace};
 
-use crate::costs::counting::{Cost, Counting};
+use crate::costs::counting::{Cost, CountingEngine};
 
 /// The newest cluster format: older ones must write as they always did.
 const FORMAT: u8 = 6;
 
-pub(crate) struct Data {
+pub(crate) struct Fixture {
     keyspace: Keyspace,
     cost: Arc<Mutex<Cost>>,
     size: u64,
@@ -19,7 +19,7 @@ pub(crate) struct Data {
 
 fn begin(keyspace: &mut Keyspace) {
     let index = keyspace.applied() + 1;
-    keyspace.begin(Moment { index, timestamp_ms: 10 * index, seed: index });
+    keyspace.begin(EntryStamp { index, timestamp_ms: 10 * index, seed: index });
 }
 
 fn call(line: &str) -> (&'static Spec, OwnedArgs) {
@@ -42,10 +42,10 @@ fn run(keyspace: &mut Keyspace, lines: &[String], mut after: impl FnMut(&Keyspac
     keyspace.finish().unwrap();
 }
 
-impl Data {
+impl Fixture {
     /// The keys that `cases.txt` describes.
     pub(crate) fn new(size: u64) -> Self {
-        let engine = Counting::default();
+        let engine = CountingEngine::default();
         let cost = Arc::clone(&engine.cost);
         let mut keyspace = Keyspace::open(Box::new(engine)).unwrap();
         begin(&mut keyspace);

@@ -6,10 +6,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use quorate_api::{CommandId, OwnedCall, Reply};
 use quorate_engine::MemoryEngine;
 use quorate_keyspace::{
-    Budget, CLUSTER_FORMAT, Change, DbKey, KeyChange, Keyspace, Moment, Read, VERSIONED_KEYS,
+    Budget, CLUSTER_FORMAT, Change, DbKey, EntryStamp, KeyChange, Keyspace, Read, VERSIONED_KEYS,
 };
 
-use super::{Dice, SEED, any_command, apply, call, number_of, timestamp_of};
+use super::{SEED, TestRng, any_command, apply, call, number_of, timestamp_of};
 
 fn seed() -> u64 {
     let seed = number_of(SEED, 1);
@@ -98,17 +98,17 @@ fn a_copy_that_follows_the_changes_of_a_random_run_has_the_same_state() {
 
 #[test]
 fn every_write_of_a_key_names_an_event_for_it() {
-    let (mut dice, mut keyspace) = (Dice(seed()), listened_to());
+    let (mut rng, mut keyspace) = (TestRng(seed()), listened_to());
     let all_events = OwnedCall::new(["KEY.EVENTS", "EA"]).unwrap();
     for index in 1..=6000 {
-        keyspace.begin(Moment { index, timestamp_ms: timestamp_of(index), seed: dice.roll() });
+        keyspace.begin(EntryStamp { index, timestamp_ms: timestamp_of(index), seed: rng.roll() });
         if index == 1 {
             keyspace.system_put(CLUSTER_FORMAT, vec![3].into()).unwrap();
             keyspace.apply(0, all_events.spec, all_events.args.as_args()).unwrap();
         }
-        let spec = any_command(true, &mut dice);
+        let spec = any_command(true, &mut rng);
         if spec.id != CommandId::KeyEvents {
-            keyspace.apply(0, spec, call(spec, timestamp_of(index), &mut dice).as_args()).unwrap();
+            keyspace.apply(0, spec, call(spec, timestamp_of(index), &mut rng).as_args()).unwrap();
         }
         keyspace.finish().unwrap();
         let changes = changes_in_databases(&mut keyspace);

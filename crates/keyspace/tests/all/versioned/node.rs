@@ -4,10 +4,10 @@ use std::ops::ControlFlow;
 
 use quorate_api::versioned::{Refusal, Request};
 use quorate_api::{CommandId, OwnedArgs, OwnedCall, Reply, command};
-use quorate_engine::testing::Attended;
+use quorate_engine::testing::ThreadedEngine;
 use quorate_engine::{DiskFactory, DiskOptions, Engine, EngineFactory as _, MemoryEngine};
 use quorate_keyspace::snapshot::{Restore, export};
-use quorate_keyspace::{Access, Budget, CLUSTER_FORMAT, Keyspace, Moment, Read};
+use quorate_keyspace::{Access, Budget, CLUSTER_FORMAT, EntryStamp, Keyspace, Read};
 use tempfile::TempDir;
 
 /// Buffers so small that most records are only on the disk.
@@ -21,7 +21,7 @@ pub(crate) struct Node {
 /// The timestamp of an entry is its index, in seconds.
 fn begin(keyspace: &mut Keyspace) {
     let index = keyspace.applied() + 1;
-    keyspace.begin(Moment { index, timestamp_ms: 1000 * index, seed: index });
+    keyspace.begin(EntryStamp { index, timestamp_ms: 1000 * index, seed: index });
 }
 
 /// The call of a command line.
@@ -45,7 +45,7 @@ impl Node {
         let dir = tempfile::tempdir().unwrap();
         let mut disk = DiskFactory::new(SMALL).fresh(dir.path()).unwrap();
         disk.seal(b"").unwrap();
-        Self::on(Box::new(Attended::inline(disk)), Some(dir))
+        Self::on(Box::new(ThreadedEngine::inline(disk)), Some(dir))
     }
 
     pub(crate) fn entry<T>(&mut self, work: impl FnOnce(&mut Keyspace) -> T) -> T {

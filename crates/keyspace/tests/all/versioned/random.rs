@@ -14,7 +14,7 @@ use crate::versioned::node::Node;
 
 const STEPS: usize = 2500;
 
-struct World {
+struct Fixture {
     seed: u64,
     model: Model,
     nodes: [Node; 2],
@@ -24,7 +24,7 @@ struct World {
 }
 
 /// Methods that generate random requests.
-impl World {
+impl Fixture {
     fn below(&mut self, bound: i64) -> i64 {
         self.seed = self.seed.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mixed = (self.seed ^ (self.seed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
@@ -127,7 +127,7 @@ impl World {
 }
 
 /// Methods that execute the steps of the test.
-impl World {
+impl Fixture {
     /// The response of both nodes. A write that names its records may not wait for the disk.
     fn run<R: Request>(&mut self, request: &R) -> Result<R::Response, Refusal> {
         let call = request.call();
@@ -262,7 +262,7 @@ fn random_requests_are_answered_as_the_model_does_and_leave_nothing_behind() {
     let seed = given.unwrap_or(1);
     println!("QUORATE_TEST_SEED={seed} cargo test -p quorate-keyspace --test all versioned random");
     let nodes = [Node::in_memory(), Node::on_disk()];
-    let mut world = World { seed, model: Model::new(), nodes, clock_ms: 0, dry_runs: [0; 2] };
+    let mut world = Fixture { seed, model: Model::new(), nodes, clock_ms: 0, dry_runs: [0; 2] };
     (0..STEPS).for_each(|_| world.step());
     // A visit that ends among deleted records may look a little further than its dry run has.
     let [dry_runs, waited] = world.dry_runs;

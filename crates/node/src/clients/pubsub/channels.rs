@@ -4,7 +4,7 @@ use std::cell::RefCell;
 use std::rc::Rc;
 
 use bytes::Bytes;
-use quorate_api::channels::{Inquiry, SentinelEvent, Told};
+use quorate_api::channels::{PubSubQuery, PubSubReply, SentinelEvent};
 use quorate_api::{Channels, KeyEvents, Message, Subscriber, Topic, TopicCounts, TopicKind};
 use quorate_replica::Replica;
 
@@ -18,14 +18,14 @@ pub(crate) struct NodeChannels<D> {
 impl<D: AsRef<Replica>> Channels for NodeChannels<D> {
     fn publish(&self, message: Message) -> usize {
         let found = self.hub.directory().find(&message.topic, &mut |_| Some(()));
-        if matches!(self.send(message), Told::Now(Err(_))) {
+        if matches!(self.send(message), PubSubReply::Now(Err(_))) {
             0
         } else {
             found.unwrap_or_default().count
         }
     }
 
-    fn send(&self, message: Message) -> Told {
+    fn send(&self, message: Message) -> PubSubReply {
         self.hub.send(message, &forwarder(self.driver.borrow().as_ref()))
     }
 
@@ -36,8 +36,8 @@ impl<D: AsRef<Replica>> Channels for NodeChannels<D> {
         }
     }
 
-    fn inquire(&self, inquiry: Inquiry) -> Told {
-        self.hub.inquire(inquiry)
+    fn inquire(&self, pubsub_query: PubSubQuery) -> PubSubReply {
+        self.hub.inquire(pubsub_query)
     }
 
     fn is_busy(&self) -> bool {

@@ -12,17 +12,17 @@ use std::rc::Rc;
 use std::task::{Context, Poll, Waker, ready};
 
 use quorate_api::buffers::Charge;
-use quorate_api::channels::{Inquiry, Told};
+use quorate_api::channels::{PubSubQuery, PubSubReply};
 use quorate_api::limits::MESSAGE_BYTES_MAX;
 use quorate_api::{Delivery, Error, Message, Topic, TopicKind};
-use quorate_consensus::planted::{self, Planted};
+use quorate_consensus::planted::{self, PlantedBug};
 use quorate_env::tasks::Job;
-use quorate_keyspace::Spent;
+use quorate_keyspace::WorkDone;
 use tokio::sync::oneshot;
 
-use super::directory::{Directory, Receivers, Spend, count_reply, lookup_steps};
+use super::directory::{ChargeFn, Receivers, TopicDirectory, count_reply, lookup_steps};
 use super::hub::{Hub, State};
-use super::losses::Losses;
+use super::losses::DropCounts;
 
 /// The work budget of one event loop iteration, in steps of about a nanosecond. Local messages,
 /// other members' messages and `PUBSUB` queries each have their own budget, so that none starves
@@ -38,11 +38,11 @@ const COPY_STEPS: usize = 256;
 const MAILBOX_STEPS: usize = 16;
 
 fn budget(steps: usize) -> usize {
-    if planted::is(Planted::NoBudget) { usize::MAX / 2 } else { steps }
+    if planted::is(PlantedBug::NoBudget) { usize::MAX / 2 } else { steps }
 }
 
 /// A callback that forwards a message published on this node to the other members.
-pub(super) type Forward<'a> = &'a dyn Fn(&Message, &mut Losses);
+pub(super) type ForwardFn<'a> = &'a dyn Fn(&Message, &mut DropCounts);
 
 /// Where a message was published. Only local messages are forwarded to the other members.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -57,11 +57,11 @@ pub(super) enum Origin {
 enum Stage {
     New,
     Searching(oneshot::Receiver<Receivers>),
-    Copying(Copying),
+    Copying(FanOut),
 }
 
 #[derive(Debug)]
-struct Copying {
+struct FanOut {
     found: Receivers,
     /// The copy of the message that all subscribers share. It is created for the first subscriber.
     shared: Option<Rc<Message>>,
@@ -93,7 +93,10 @@ pub(super) struct Queue {
 
 /// Runs `search` on the current thread and adds its cost to `steps`. Returns `None` if the search
 /// would exceed [`SEARCH_STEPS_MAX`].
-fn search_inline<T>(steps: &mut usize, search: impl FnOnce(Spend<'_>) -> Option<T>) -> Option<T> {
+fn search_inline<T>(
+    steps: &mut usize,
+    search: impl FnOnce(ChargeFn<'_>) -> Option<T>,
+) -> Option<T> {
     let end = *steps + budget(SEARCH_STEPS_MAX);
     search(&mut |cost| {
         if cost > end - *steps {
@@ -130,7 +133,7 @@ impl State {
     /// dropped.
     fn search_on_worker<T: Send + 'static>(
         &mut self,
-        search: impl FnOnce(Spend<'_>) -> Option<T> + Send + 'static,
+        search: impl FnOnce(ChargeFn<'_>) -> Option<T> + Send + 'static,
     ) -> oneshot::Receiver<T> {
         let (sender, receiver) = oneshot::channel();
         self.jobs.push(Box::new(move || {
@@ -149,7 +152,7 @@ impl State {
         &mut self,
         publication: &mut Publication,
         steps: &mut usize,
-        forward: Forward<'_>,
+        forward: ForwardFn<'_>,
         cx: &mut Context<'_>,
     ) -> Poll<usize> {
         while *steps < budget(ITERATION_STEPS) {
@@ -167,7 +170,7 @@ impl State {
                     else {
                         let directory = directory.clone();
                         let topic = topic.clone();
-                        let search = move |spend: Spend<'_>| directory.find(&topic, spend);
+                        let search = move |spend: ChargeFn<'_>| directory.find(&topic, spend);
                         publication.stage = Stage::Searching(self.search_on_worker(search));
                         continue;
                     };
@@ -178,15 +181,15 @@ impl State {
                 Stage::Copying(copying) => return self.copy(&publication.message, copying, steps),
             };
             publication.stage =
-                Stage::Copying(Copying { found, shared: None, topics_done: 0, last_subscriber: 0 });
+                Stage::Copying(FanOut { found, shared: None, topics_done: 0, last_subscriber: 0 });
         }
         Poll::Pending
     }
 
     /// Adds a message to the queues of its remaining subscribers, until the work budget is
     /// exhausted. Returns the number of receivers once all local subscribers have the message.
-    fn copy(&self, message: &Message, copying: &mut Copying, steps: &mut usize) -> Poll<usize> {
-        let Copying { found, shared, topics_done, last_subscriber } = copying;
+    fn copy(&self, message: &Message, copying: &mut FanOut, steps: &mut usize) -> Poll<usize> {
+        let FanOut { found, shared, topics_done, last_subscriber } = copying;
         while *topics_done <= found.patterns.len() && *steps < budget(ITERATION_STEPS) {
             let pattern = topics_done.checked_sub(1).and_then(|at| found.patterns.get(at));
             let topic = pattern.map(|name| Topic { kind: TopicKind::Pattern, name: name.clone() });
@@ -233,7 +236,7 @@ impl State {
     fn deliver_queued(
         &mut self,
         origin: Origin,
-        forward: Forward<'_>,
+        forward: ForwardFn<'_>,
         cx: &mut Context<'_>,
     ) -> bool {
         let mut queue = std::mem::take(self.queue(origin));
@@ -258,7 +261,7 @@ impl State {
 impl Hub {
     /// Publishes a message from this node. The reply is the number of receivers in the whole
     /// cluster.
-    pub(super) fn send(&self, message: Message, forward: Forward<'_>) -> Told {
+    pub(super) fn send(&self, message: Message, forward: ForwardFn<'_>) -> PubSubReply {
         let mut state = self.0.borrow_mut();
         let mut publication =
             Publication { message, origin: Origin::Local, stage: Stage::New, publisher: None };
@@ -269,18 +272,18 @@ impl Hub {
             let delivered = state.advance(&mut publication, &mut steps, forward, &mut cx);
             state.published.steps = steps;
             if let Poll::Ready(count) = delivered {
-                return Told::Now(Ok(count_reply(count)));
+                return PubSubReply::Now(Ok(count_reply(count)));
             }
         } else if !state.has_space(Origin::Local, &publication.message) {
             let reason = "messages are published faster than this node can deliver them".into();
-            return Told::Now(Err(Error::Overloaded { reason }));
+            return PubSubReply::Now(Err(Error::Overloaded { reason }));
         }
         let (publisher, count) = oneshot::channel();
         publication.publisher = Some(publisher);
         state.push(publication);
         state.wake();
         let stopped = |_| Error::unknown("the node stopped while delivering the message");
-        Told::Later(Box::pin(async move { count.await.map(count_reply).map_err(stopped) }))
+        PubSubReply::Later(Box::pin(async move { count.await.map(count_reply).map_err(stopped) }))
     }
 
     /// Queues a message for this node's subscribers only, or drops it if the queue is full.
@@ -296,42 +299,42 @@ impl Hub {
     /// Returns the pub/sub work done since the budgets were last reset, in records, the unit in
     /// which the event loop counts work. Each delivery and each subscription change counts as one
     /// record.
-    pub(crate) fn spent(&self) -> Spent {
+    pub(crate) fn spent(&self) -> WorkDone {
         let state = self.0.borrow();
         let steps = state.published.steps + state.arrived.steps + state.inquiry_steps;
         let records = (steps / COPY_STEPS + state.changes) as u64;
-        Spent { records, excess: records }
+        WorkDone { records, excess: records }
     }
 
     /// Resets the work budgets for a new event loop iteration, and delivers queued messages.
     /// Returns true if messages remain because a budget is exhausted.
-    pub(super) fn deliver_queued(&self, forward: Forward<'_>, cx: &mut Context<'_>) -> bool {
+    pub(super) fn deliver_queued(&self, forward: ForwardFn<'_>, cx: &mut Context<'_>) -> bool {
         let mut state = self.0.borrow_mut();
         state.inquiry_steps = 0;
         state.deliver_queued(Origin::Local, forward, cx)
             | state.deliver_queued(Origin::Remote, forward, cx)
     }
 
-    pub(super) fn inquire(&self, inquiry: Inquiry) -> Told {
+    pub(super) fn inquire(&self, pubsub_query: PubSubQuery) -> PubSubReply {
         let State { directory, inquiry_steps, .. } = &mut *self.0.borrow_mut();
         if *inquiry_steps < budget(ITERATION_STEPS)
             && let Some(reply) =
-                search_inline(inquiry_steps, |spend| directory.answer(&inquiry, spend))
+                search_inline(inquiry_steps, |spend| directory.answer(&pubsub_query, spend))
         {
-            return Told::Now(Ok(reply));
+            return PubSubReply::Now(Ok(reply));
         }
         // The search starts only when the future is awaited, so each client has at most one search
         // on the worker thread.
         let hub = self.clone();
-        Told::Later(Box::pin(async move {
+        PubSubReply::Later(Box::pin(async move {
             let directory = hub.directory();
-            let search = move |spend: Spend<'_>| directory.answer(&inquiry, spend);
+            let search = move |spend: ChargeFn<'_>| directory.answer(&pubsub_query, spend);
             let reply = hub.0.borrow_mut().search_on_worker(search);
             reply.await.map_err(|_| Error::not_applied("the node has stopped"))
         }))
     }
 
-    pub(super) fn directory(&self) -> Directory {
+    pub(super) fn directory(&self) -> TopicDirectory {
         let State { root, directory, .. } = &*self.0.borrow();
         root.as_ref().map_or_else(|| directory.clone(), |root| root.lock().directory.clone())
     }

@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use quorate_api::channels::Inquiry;
+use quorate_api::channels::PubSubQuery;
 use quorate_api::{Reply, Topic, TopicKind, glob};
 use quorate_consensus::NodeId;
 
@@ -21,12 +21,12 @@ const GLOB_STEPS: usize = 4;
 
 /// A callback that a search calls with the cost of its next operation, before performing it.
 /// Returning `None` aborts the search.
-pub(super) type Spend<'a> = &'a mut dyn FnMut(usize) -> Option<()>;
+pub(super) type ChargeFn<'a> = &'a mut dyn FnMut(usize) -> Option<()>;
 
 /// The per-topic subscriber counts of all members. The cost of a clone depends only on the number
 /// of members, not on the number of topics.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Directory {
+pub(super) struct TopicDirectory {
     pub(super) own: Table,
     pub(super) others: BTreeMap<NodeId, Table>,
     /// Unreachable members. Their subscribers are excluded from all counts.
@@ -46,7 +46,7 @@ pub(super) fn lookup_steps(name: &[u8]) -> usize {
     LOOKUP_STEPS + name.len()
 }
 
-fn matches(pattern: &glob::Pattern<'_>, name: &[u8], spend: Spend<'_>) -> Option<bool> {
+fn matches(pattern: &glob::Pattern<'_>, name: &[u8], spend: ChargeFn<'_>) -> Option<bool> {
     spend(pattern.cost(name).saturating_mul(GLOB_STEPS).saturating_add(ROW_STEPS))?;
     Some(pattern.matches(name))
 }
@@ -57,7 +57,7 @@ fn matches(pattern: &glob::Pattern<'_>, name: &[u8], spend: Spend<'_>) -> Option
 fn count_receivers(
     table: &Table,
     topic: &Topic,
-    spend: Spend<'_>,
+    spend: ChargeFn<'_>,
     mut on_match: impl FnMut(&Row),
 ) -> Option<usize> {
     if table.is_empty() {
@@ -89,7 +89,7 @@ fn count_receivers(
     Some(count)
 }
 
-impl Directory {
+impl TopicDirectory {
     /// Returns a copy that contains only this node's subscriptions.
     pub(super) fn only_own(&self) -> Self {
         Self { own: self.own.clone(), ..Self::default() }
@@ -106,7 +106,7 @@ impl Directory {
         std::iter::once(&self.own).chain(self.reachable_tables())
     }
 
-    pub(super) fn find(&self, topic: &Topic, spend: Spend<'_>) -> Option<Receivers> {
+    pub(super) fn find(&self, topic: &Topic, spend: ChargeFn<'_>) -> Option<Receivers> {
         let mut patterns = Vec::new();
         let mut count =
             count_receivers(&self.own, topic, spend, |row| patterns.push(row.name().clone()))?;
@@ -126,7 +126,7 @@ impl Directory {
         &self,
         kind: TopicKind,
         pattern: Option<&[u8]>,
-        spend: Spend<'_>,
+        spend: ChargeFn<'_>,
     ) -> Option<BTreeSet<Bytes>> {
         spend(pattern.map_or(0, <[u8]>::len))?;
         let start =
@@ -148,15 +148,17 @@ impl Directory {
         Some(names)
     }
 
-    pub(super) fn answer(&self, inquiry: &Inquiry, spend: Spend<'_>) -> Option<Reply> {
-        Some(match inquiry {
-            Inquiry::Receivers(topic) => count_reply(self.find(topic, spend)?.count),
-            Inquiry::Topics { kind, pattern } => {
+    pub(super) fn answer(&self, pubsub_query: &PubSubQuery, spend: ChargeFn<'_>) -> Option<Reply> {
+        Some(match pubsub_query {
+            PubSubQuery::Receivers(topic) => count_reply(self.find(topic, spend)?.count),
+            PubSubQuery::Topics { kind, pattern } => {
                 let names = self.topics(*kind, pattern.as_deref(), spend)?;
                 Reply::Array(names.into_iter().map(Reply::Bulk).collect())
             }
-            Inquiry::Patterns => count_reply(self.topics(TopicKind::Pattern, None, spend)?.len()),
-            Inquiry::Subscribers { kind, command } => {
+            PubSubQuery::Patterns => {
+                count_reply(self.topics(TopicKind::Pattern, None, spend)?.len())
+            }
+            PubSubQuery::Subscribers { kind, command } => {
                 let mut rows = Vec::new();
                 for name in command.as_args().iter_from(2) {
                     spend((1 + self.others.len()) * lookup_steps(name))?;

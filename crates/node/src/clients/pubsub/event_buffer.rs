@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use quorate_api::limits::MESSAGE_BYTES_MAX;
-use quorate_consensus::{Index, ReplicaResourceShare};
+use quorate_consensus::{Index, ResourceShare};
 use quorate_env::Mono;
 use tokio::sync::watch;
 
@@ -72,7 +72,7 @@ pub(super) struct EventBuffer {
     bytes: usize,
     /// The total size of the event buffers of all shard members on this node.
     node_bytes: Arc<AtomicUsize>,
-    share: ReplicaResourceShare,
+    share: ResourceShare,
     /// The buffer contains every event after this position. Earlier events may be missing.
     pub(crate) complete_after: Position,
     /// The timestamp of the most recently dropped chunk of events.
@@ -84,7 +84,7 @@ pub(super) struct EventBuffer {
 }
 
 impl EventBuffer {
-    pub(super) fn new(node_bytes: Arc<AtomicUsize>, share: ReplicaResourceShare) -> Self {
+    pub(super) fn new(node_bytes: Arc<AtomicUsize>, share: ResourceShare) -> Self {
         let mut buffer = Self::default();
         buffer.node_bytes = node_bytes;
         buffer.share = share;
@@ -258,8 +258,8 @@ mod tests {
     fn the_members_of_a_process_share_one_limit() {
         let all = Arc::<AtomicUsize>::default();
         let key = vec![0; NODE_BYTES_MAX / 100];
-        let mut members = [(); 2]
-            .map(|()| EventBuffer::new(Arc::clone(&all), ReplicaResourceShare::with_shards(3)));
+        let mut members =
+            [(); 2].map(|()| EventBuffer::new(Arc::clone(&all), ResourceShare::with_shards(3)));
         for buffer in &mut members {
             (1..=200).for_each(|index| add(buffer, index, 1, &key));
         }

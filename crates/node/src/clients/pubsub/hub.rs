@@ -14,10 +14,10 @@ use quorate_env::tasks::{Job, Lane, Tasks};
 use quorate_replica::{PubSubQueryFn, SubscriberCounts};
 
 use super::delivery::Queue;
-use super::directory::Directory;
+use super::directory::TopicDirectory;
 use super::event_buffer::EventBuffer;
-use super::key_events::Demand;
-use super::losses::Losses;
+use super::key_events::SubscriberDemand;
+use super::losses::DropCounts;
 use super::mailbox::{SubscriberQueue, UnreadBytes};
 use super::reports::Reports;
 use super::root_hub::RootHub;
@@ -36,7 +36,7 @@ const MESSAGES_PER_CHANGE: usize = 16;
 
 #[derive(Default)]
 pub(super) struct State {
-    pub(super) directory: Directory,
+    pub(super) directory: TopicDirectory,
     /// The queues of this node's subscribers, by topic and then by subscriber ID.
     pub(super) topic_subscribers: BTreeMap<Topic, BTreeMap<u64, Rc<SubscriberQueue>>>,
     /// The queues of all of this node's subscribers, by subscriber ID.
@@ -76,7 +76,7 @@ pub(super) struct State {
     /// Members that have missed a subscriber count update because their link was full.
     out_of_sync: BTreeSet<NodeId>,
     /// Counts dropped messages until they are logged.
-    pub(super) losses: Losses,
+    pub(super) losses: DropCounts,
     /// Set only in the root group: the handle through which this node's shard members reach this
     /// hub.
     pub(super) shard_handle: Option<RootHub>,
@@ -85,7 +85,7 @@ pub(super) struct State {
     pub(super) root: Option<RootHub>,
     /// The shard's recent keyspace events. Empty unless this member belongs to a shard.
     pub(super) event_buffer: EventBuffer,
-    pub(super) demand: Demand,
+    pub(super) demand: SubscriberDemand,
     /// Wakes the node's event loop.
     waker: Option<Waker>,
 }
@@ -173,7 +173,7 @@ fn cost(topic: &Topic) -> usize {
 impl SubscriberCounts for Hub {
     fn frozen(&self) -> PubSubQueryFn {
         let directory = self.directory();
-        Box::new(move |inquiry, spend| directory.answer(inquiry, spend))
+        Box::new(move |pubsub_query, spend| directory.answer(pubsub_query, spend))
     }
 }
 

@@ -69,7 +69,7 @@ impl KeyEvent<'_> {
 
 /// Tracks whether any subscription on this node could match a keyspace notification.
 #[derive(Default)]
-pub(super) struct Demand {
+pub(super) struct SubscriberDemand {
     topics: usize,
     /// In a sharded cluster, announces the time since which this node has had a subscription that
     /// could match keyspace notifications, or `None` while it has none.
@@ -78,7 +78,7 @@ pub(super) struct Demand {
 
 type DemandSender = (Arc<dyn Clock>, watch::Sender<Option<Mono>>);
 
-impl Demand {
+impl SubscriberDemand {
     /// Records that `topic` has gained its first subscriber (`is_subscribed`) or lost its last one.
     pub(super) fn count(&mut self, topic: &Topic, is_subscribed: bool) {
         const PREFIX: &[u8] = b"__key";

@@ -11,13 +11,13 @@ use quorate_env::Mono;
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
 
 #[derive(Debug, Default)]
-pub(super) struct Losses {
+pub(super) struct DropCounts {
     /// The number of dropped messages per destination member. `None` stands for this node.
     dropped: BTreeMap<Option<NodeId>, u64>,
     logged_at: Option<Mono>,
 }
 
-impl Losses {
+impl DropCounts {
     pub(super) fn add(&mut self, node: Option<NodeId>) {
         *self.dropped.entry(node).or_default() += 1;
     }
@@ -56,7 +56,7 @@ mod tests {
 
     #[test]
     fn dropped_messages_are_counted_and_logged_with_a_rate_limit() {
-        let mut losses = Losses::default();
+        let mut losses = DropCounts::default();
         let start = Mono::default();
         assert!(losses.take(start).is_empty());
         losses.add(None);

@@ -10,12 +10,12 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::Waker;
 
 use quorate_api::Message;
-use quorate_api::channels::Told;
+use quorate_api::channels::PubSubReply;
 use quorate_api::limits::MESSAGE_BYTES_MAX;
 use quorate_replica::Replica;
 
-use super::delivery::Forward;
-use super::directory::Directory;
+use super::delivery::ForwardFn;
+use super::directory::TopicDirectory;
 use super::event_buffer::EventBuffer;
 use super::hub::Hub;
 use crate::context::local::LocalNode;
@@ -31,7 +31,7 @@ pub struct RootHub(Arc<Mutex<Shared>>);
 #[derive(Debug, Default)]
 pub(super) struct Shared {
     /// A copy of the cluster's subscriber counts, as of the root group's last event loop iteration.
-    pub(super) directory: Directory,
+    pub(super) directory: TopicDirectory,
     /// The total size of the keyspace events that this node's shard members have buffered.
     buffered_bytes: Arc<AtomicUsize>,
     messages: VecDeque<Message>,
@@ -84,13 +84,13 @@ impl Hub {
     /// of the subscriber counts. Returns true if messages remain. Does nothing outside the root
     /// group.
     #[inline]
-    pub(super) fn serve_shards(&self, forward: Forward<'_>, waker: &Waker) -> bool {
+    pub(super) fn serve_shards(&self, forward: ForwardFn<'_>, waker: &Waker) -> bool {
         let shard_handle = self.0.borrow().shard_handle.clone();
         shard_handle.is_some_and(|shard_handle| self.exchange(&shard_handle, forward, waker))
     }
 
     #[inline(never)]
-    fn exchange(&self, shard_handle: &RootHub, forward: Forward<'_>, waker: &Waker) -> bool {
+    fn exchange(&self, shard_handle: &RootHub, forward: ForwardFn<'_>, waker: &Waker) -> bool {
         let mut shared = shard_handle.lock();
         shared.directory = self.directory();
         let count = shared.messages.len().min(ITERATION_MESSAGES_MAX);
@@ -107,7 +107,7 @@ impl Hub {
             self.count_dropped(None);
         }
         for message in taken {
-            if let Told::Now(Err(_)) = self.send(message, forward) {
+            if let PubSubReply::Now(Err(_)) = self.send(message, forward) {
                 self.count_dropped(None);
             }
         }

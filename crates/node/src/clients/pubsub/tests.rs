@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::task::{Poll, Wake, Waker};
 
 use quorate_api::buffers::Pool;
-use quorate_api::channels::Inquiry;
+use quorate_api::channels::PubSubQuery;
 use quorate_api::limits::{MESSAGE_BYTES_MAX, VALUE_BYTES_MAX};
 use quorate_api::{Error, OwnedArgs, Reply, Subscriber, TopicCounts, TopicKind, glob};
 
@@ -54,12 +54,12 @@ impl Hub {
 
     /// Runs the hub until `response` is ready. Returns the reply and the number of worker jobs that
     /// ran.
-    fn await_reply(&self, response: Told) -> (Reply, usize) {
+    fn await_reply(&self, response: PubSubReply) -> (Reply, usize) {
         let mut jobs = 0;
         let mut cx = Context::from_waker(Waker::noop());
         let mut future = match response {
-            Told::Now(answer) => return (answer.unwrap(), 0),
-            Told::Later(future) => future,
+            PubSubReply::Now(answer) => return (answer.unwrap(), 0),
+            PubSubReply::Later(future) => future,
         };
         for _ in 0..10_000 {
             if let Poll::Ready(answer) = future.as_mut().poll(&mut cx) {
@@ -71,7 +71,7 @@ impl Hub {
         panic!("no answer")
     }
 
-    fn start_publish(&self, message: Message) -> Told {
+    fn start_publish(&self, message: Message) -> PubSubReply {
         self.send(message, &|_, _| {})
     }
 
@@ -358,7 +358,7 @@ fn a_channel_is_matched_only_against_patterns_with_a_matching_literal_prefix() {
     );
     for team in 0..100 {
         let told = hub.start_publish(message(&format!("chat#/team{team}#talk"), "hello"));
-        assert!(matches!(told, Told::Now(Ok(Reply::Int(3)))), "{team}: {told:?}");
+        assert!(matches!(told, PubSubReply::Now(Ok(Reply::Int(3)))), "{team}: {told:?}");
     }
     assert_eq!(received(&mut one).len(), 100);
 }
@@ -418,7 +418,8 @@ fn many_publishers_share_the_iteration_budget_and_keep_their_order() {
     one.subscribe(&patterns((0..500).map(|team| format!("*:{team}")))).unwrap();
     let responses: Vec<_> =
         (0..300).map(|at| hub.start_publish(message("a:7", at.to_string()))).collect();
-    let at_once = responses.iter().take_while(|response| matches!(response, Told::Now(_))).count();
+    let at_once =
+        responses.iter().take_while(|response| matches!(response, PubSubReply::Now(_))).count();
     assert!((5..50).contains(&at_once), "{at_once}");
     // The messages must be delivered even if their publishers disconnect.
     drop(responses);
@@ -445,7 +446,10 @@ fn a_message_for_which_the_queue_has_no_space_is_refused() {
     one.subscribe(&patterns((0..5000).map(|team| format!("*:{team}")))).unwrap();
     let payload = Bytes::from(vec![0; MESSAGE_BYTES_MAX / 4]);
     let responses = [(); 4].map(|()| hub.start_publish(message("a", payload.clone())));
-    assert!(matches!(responses, [.., Told::Later(_), Told::Now(Err(Error::Overloaded { .. }))]));
+    assert!(matches!(
+        responses,
+        [.., PubSubReply::Later(_), PubSubReply::Now(Err(Error::Overloaded { .. }))]
+    ));
 }
 
 #[test]
@@ -458,8 +462,8 @@ fn long_pubsub_queries_run_on_a_worker_and_short_queries_run_inline() {
     hub.receive_counts(NodeId(2), true, &[(channel("team:499"), 1), (channel("team:499x"), 1)]);
     let ask = |words: &[&str]| {
         hub.run_iteration();
-        let inquiry = Inquiry::of(OwnedArgs::new(words).as_args()).unwrap();
-        match hub.await_reply(hub.inquire(inquiry)) {
+        let pubsub_query = PubSubQuery::of(OwnedArgs::new(words).as_args()).unwrap();
+        match hub.await_reply(hub.inquire(pubsub_query)) {
             (Reply::Array(items), jobs) => (items.len(), jobs),
             (Reply::Int(count), jobs) => (usize::try_from(count).unwrap(), jobs),
             other => panic!("{other:?}"),

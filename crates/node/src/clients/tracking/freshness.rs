@@ -10,7 +10,7 @@ use std::task::{Context, Poll, Waker};
 
 use quorate_api::OwnedCall;
 use quorate_env::Mono;
-use quorate_replica::{Replica, SharedSessionState};
+use quorate_replica::{Replica, SharedSession};
 
 use crate::context::internal_session::passed;
 
@@ -23,7 +23,7 @@ const READS_PER_TIMEOUT: u32 = 2;
 /// Checks with periodic linearizable reads that this node is up to date. It uses a clock that keeps
 /// running while the host is suspended.
 pub(super) struct Freshness {
-    session: SharedSessionState,
+    session: SharedSession,
     /// When the latest probe read started.
     probed_at: Mono,
     /// When the latest successful probe read started.

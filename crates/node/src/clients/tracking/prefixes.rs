@@ -6,9 +6,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use quorate_api::Error;
 use quorate_api::tracking::{Invalidation, TRACKED_PREFIX_BYTES_MAX};
-use quorate_consensus::ReplicaResourceShare;
+use quorate_consensus::ResourceShare;
 
-use super::{ClientId, LimitExceeded, Steps};
+use super::{ClientId, LimitExceeded, StepCounter};
 
 /// The memory overhead of each prefix that a connection tracks, excluding the prefix itself.
 const PREFIX_BYTES: usize = 256;
@@ -27,7 +27,7 @@ pub(super) struct Prefixes {
     /// The number of tracked prefixes of each length. A changed key is looked up once per length.
     lengths: BTreeMap<usize, usize>,
     bytes: usize,
-    pub(super) share: ReplicaResourceShare,
+    pub(super) share: ResourceShare,
 }
 
 fn weight(prefixes: &[Bytes]) -> usize {
@@ -79,7 +79,7 @@ impl Prefixes {
         key: &[u8],
         author: Option<ClientId>,
         matches: &mut Matches,
-        steps: &mut Steps,
+        steps: &mut StepCounter,
     ) -> Result<(), LimitExceeded> {
         let mut name = None;
         for start in self.lengths.keys().map_while(|length| key.get(..*length)) {
@@ -102,7 +102,7 @@ impl Prefixes {
     pub(super) fn deliver(
         &self,
         matches: Matches,
-        steps: &mut Steps,
+        steps: &mut StepCounter,
         send: impl Fn(&[ClientId], &Invalidation),
     ) -> Result<(), LimitExceeded> {
         for (prefix, keys) in matches.0 {

@@ -40,7 +40,7 @@ fn a_reader_is_invalidated_once_and_a_noloop_writer_stays_tracked() {
     assert_eq!([received(&one_queue), received(&other_queue)], ["", "a"]);
     tracking.changed(&written(&[("a", None), ("b", Some(other))]));
     assert_eq!([received(&one_queue), received(&other_queue)], ["a | b", ""]);
-    assert_eq!(tracking.figures(), TrackingFigures::default());
+    assert_eq!(tracking.figures(), TrackingStats::default());
 }
 
 #[test]

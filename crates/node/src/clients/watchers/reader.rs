@@ -4,7 +4,7 @@ use std::task::{Context, Poll};
 
 use quorate_api::versioned::{Changes, Refusal, Request};
 use quorate_api::{Consistency, OwnedCall, Reply};
-use quorate_consensus::planted::{self, Planted};
+use quorate_consensus::planted::{self, PlantedBug};
 use quorate_env::{Lane, Tasks};
 use quorate_replica::Replica;
 use tokio::sync::oneshot;
@@ -44,7 +44,7 @@ impl Reader {
     pub(super) fn begin(&mut self, replica: &mut Replica, interval: Interval, from: i64) {
         let range = interval.to_range();
         let limit = PAGE_EVENTS;
-        let prev_kv = interval == Interval::ALL || !planted::is(Planted::PassWithoutPrevKv);
+        let prev_kv = interval == Interval::ALL || !planted::is(PlantedBug::PassWithoutPrevKv);
         let changes = Changes { range, start_revision: from, limit, prev_kv, block: None };
         let consistency = Consistency::Stale { max_staleness: None };
         self.session.begin(replica, &OwnedCall { consistency, ..changes.call() }, (interval, from));

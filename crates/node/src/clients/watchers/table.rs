@@ -32,7 +32,7 @@ use quorate_api::limits::{KEY_BYTES_MAX, WATCHER_BYTES_MAX, WATCHERS_MAX};
 use quorate_api::versioned::watch::{Notice, WatchId, WatchRefusal, WatchRequest};
 use quorate_env::Mono;
 
-pub(crate) use self::delivery::Polled;
+pub(crate) use self::delivery::PollResult;
 use self::dispatch::Backlog;
 use super::index::Index;
 use super::interval::Interval;

@@ -14,14 +14,14 @@ use std::time::Duration;
 use quorate_api::backup::History;
 use quorate_api::shards::{ShardId, name_groups};
 use quorate_consensus::NodeId;
-use quorate_consensus::planted::{self, Planted};
+use quorate_consensus::planted::{self, PlantedBug};
 use quorate_env::Mono;
 use quorate_replica::Replica;
 use quorate_replica::divergence::FRESH;
 
 use super::{FORMAT, REPORT_INTERVAL};
 use crate::cluster::health::gossip_interval::GossipInterval;
-use crate::cluster::membership::stalls::Stalls;
+use crate::cluster::membership::stalls::StallDetector;
 use crate::cluster::reports::{Row, Table};
 use crate::context::local::LocalNode;
 
@@ -35,7 +35,7 @@ const EXPECTED_FOR: Duration = Duration::from_hours(30 * 24);
 
 /// A backup or archiving duty that no reachable member is configured and able to perform.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Lapse {
+enum CoverageGap {
     Backups,
     Archive,
     ArchiveOfShard(ShardId),
@@ -50,9 +50,9 @@ pub(crate) struct Coverage {
     /// archive location.
     locations: BTreeMap<NodeId, (Mono, u64)>,
     /// When each current lapse in backup or archive coverage was first detected.
-    seen_since: BTreeMap<Lapse, Mono>,
+    seen_since: BTreeMap<CoverageGap, Mono>,
     /// The lapses in backup or archive coverage that have lasted long enough to be reported.
-    lapses: Vec<Lapse>,
+    lapses: Vec<CoverageGap>,
     /// The names of the nodes that hold unarchived shards.
     holders: Vec<String>,
     /// The time of the last backup, and the Raft ID that its creator had when this node learned of
@@ -77,10 +77,10 @@ impl Coverage {
         replica: &Replica,
         gossip_interval: &GossipInterval,
         table: &Table,
-        stalls: &Stalls,
+        stalls: &StallDetector,
     ) {
         let now = replica.now();
-        if now < self.next_check || planted::is(Planted::CoverageUnchecked) {
+        if now < self.next_check || planted::is(PlantedBug::CoverageUnchecked) {
             return;
         }
         self.next_check = now + REPORT_INTERVAL;
@@ -111,8 +111,8 @@ impl Coverage {
         local: &LocalNode,
         replica: &Replica,
         table: &Table,
-        stalls: &Stalls,
-    ) -> Vec<Lapse> {
+        stalls: &StallDetector,
+    ) -> Vec<CoverageGap> {
         let history = local.backup_history(replica);
         if let Some(last) = &history.last
             && self.creator.is_none_or(|(at_ms, _)| at_ms != last.at_ms)
@@ -133,12 +133,13 @@ impl Coverage {
                     })
             };
         let unarchived = table.shards.iter().filter(|(_, row)| is_unarchived(row));
-        let mut lapses = Vec::from_iter(unarchived.map(|(shard, _)| Lapse::ArchiveOfShard(*shard)));
+        let mut lapses =
+            Vec::from_iter(unarchived.map(|(shard, _)| CoverageGap::ArchiveOfShard(*shard)));
         // A stalled member has archived all entries that it knows of, so it raises no alarm itself.
         let mut archivers =
             self.locations.iter().filter(|(_, (_, location))| *location != NO_ARCHIVE);
         if stalls.has_healthy_majority() && archivers.all(|(node, _)| stalls.is_stalled(*node)) {
-            lapses.push(Lapse::StalledArchivers);
+            lapses.push(CoverageGap::StalledArchivers);
         }
         lapses
     }
@@ -146,7 +147,7 @@ impl Coverage {
     /// Detects whether backups or archiving have stopped unintentionally, given that no member
     /// reports an archive location. If the node that made the last backup is still reachable, the
     /// operator is assumed to have removed its settings on purpose.
-    fn find_abandoned(&self, history: &History, replica: &Replica) -> Vec<Lapse> {
+    fn find_abandoned(&self, history: &History, replica: &Replica) -> Vec<CoverageGap> {
         let Some(last) = &history.last else { return Vec::new() };
         let age_ms = replica.keyspace().timestamp_ms().saturating_sub(last.at_ms);
         if self.creator.is_some_and(|(_, node)| is_present(replica, node))
@@ -154,8 +155,8 @@ impl Coverage {
         {
             return Vec::new();
         }
-        let backups = self.locations.is_empty().then_some(Lapse::Backups);
-        backups.into_iter().chain(history.restorable.map(|_| Lapse::Archive)).collect()
+        let backups = self.locations.is_empty().then_some(CoverageGap::Backups);
+        backups.into_iter().chain(history.restorable.map(|_| CoverageGap::Archive)).collect()
     }
 
     /// Returns the hash of the location to which every group should be archived: this node's
@@ -171,9 +172,9 @@ impl Coverage {
     }
 
     pub(crate) fn shards(&self) -> Vec<ShardId> {
-        let shard = |lapse: &Lapse| match lapse {
-            Lapse::ArchiveOfShard(shard) => Some(*shard),
-            Lapse::Backups | Lapse::Archive | Lapse::StalledArchivers => None,
+        let shard = |lapse: &CoverageGap| match lapse {
+            CoverageGap::ArchiveOfShard(shard) => Some(*shard),
+            CoverageGap::Backups | CoverageGap::Archive | CoverageGap::StalledArchivers => None,
         };
         self.lapses.iter().filter_map(shard).collect()
     }
@@ -182,18 +183,20 @@ impl Coverage {
     /// reachable member has the backup settings.
     pub(crate) fn backup_lapse(&self) -> Option<(String, String)> {
         let cause = "scheduled backups have stopped, because no reachable member has backup-to";
-        self.lapses.contains(&Lapse::Backups).then(|| (cause.to_owned(), advice("all members")))
+        self.lapses
+            .contains(&CoverageGap::Backups)
+            .then(|| (cause.to_owned(), advice("all members")))
     }
 
     /// Returns the cause and the advice for an alarm, if a group is not archived because none of
     /// its reachable members both has the archive settings and stores new entries.
     pub(crate) fn archive_lapse(&self) -> Option<(String, String)> {
-        if self.lapses.contains(&Lapse::StalledArchivers) {
+        if self.lapses.contains(&CoverageGap::StalledArchivers) {
             let cause = "writes are no longer archived, because every member with archive-every \
                 has stopped storing new entries, for example because its disk is full";
             return Some((cause.to_owned(), advice("all members")));
         }
-        if self.lapses.contains(&Lapse::Archive) {
+        if self.lapses.contains(&CoverageGap::Archive) {
             let cause = "writes are no longer archived, because no reachable member has backup-to \
                          and archive-every";
             return Some((cause.to_owned(), advice("all members")));

@@ -1,7 +1,7 @@
 //! Defines and encodes the reports in which members gossip the progress of the archive.
 
 use bytes::Bytes;
-use quorate_api::backup::archive::{Gap, Point, Reach};
+use quorate_api::backup::archive::{ArchiveExtent, Gap, RecoveryPoint};
 use quorate_consensus::NodeId;
 use quorate_consensus::codec::{DecodeError, WireReader, put_bytes, put_varint};
 
@@ -14,7 +14,7 @@ const FAILURE_BYTES_MAX: usize = 600;
 pub(crate) struct Progress {
     /// The last archived entry and the newest gap. `None` until a member has listed the backup
     /// location.
-    pub(crate) reach: Option<Reach>,
+    pub(crate) reach: Option<ArchiveExtent>,
     /// No entry up to this index requires an upload: each is either archived, or a housekeeping
     /// write that will be included in the next file.
     pub(crate) settled: u64,
@@ -24,13 +24,13 @@ pub(crate) struct Progress {
 
 impl Progress {
     /// Creates the progress of an archive that extends to `reach`, with `by` as its last uploader.
-    pub(crate) fn of(reach: Reach, by: NodeId) -> Self {
+    pub(crate) fn of(reach: ArchiveExtent, by: NodeId) -> Self {
         Self { reach: Some(reach), settled: reach.end.index, by }
     }
 
     pub(super) fn merge(&mut self, update: Self) {
         self.settled = self.settled.max(update.settled);
-        let Some(Reach { end, missing }) = update.reach else { return };
+        let Some(ArchiveExtent { end, missing }) = update.reach else { return };
         let reach = self.reach.get_or_insert_default();
         if (end, update.by) > (reach.end, self.by) {
             reach.end = end;
@@ -66,7 +66,7 @@ impl Report {
     pub(super) fn encode(&self) -> Bytes {
         let Progress { reach, settled, by } = self.progress;
         let mut out = Vec::new();
-        let Reach { end, missing } = reach.unwrap_or_default();
+        let ArchiveExtent { end, missing } = reach.unwrap_or_default();
         let is_found = reach.is_some();
         let reach_fields = [is_found.into(), end.index, end.at_ms, missing.first, missing.last];
         let others = [settled, by.0, self.log_base, self.activity as u64];
@@ -84,9 +84,9 @@ impl Report {
         let mut from = WireReader::new(bytes);
         let location = from.varint()?;
         let is_found = from.bool()?;
-        let end = Point { index: from.varint()?, at_ms: from.varint()? };
+        let end = RecoveryPoint { index: from.varint()?, at_ms: from.varint()? };
         let missing = Gap { first: from.varint()?, last: from.varint()? };
-        let reach = is_found.then_some(Reach { end, missing });
+        let reach = is_found.then_some(ArchiveExtent { end, missing });
         Ok(Self {
             location,
             progress: Progress { reach, settled: from.varint()?, by: NodeId(from.varint()?) },
@@ -106,9 +106,9 @@ mod tests {
     use super::*;
 
     fn progress(index: u64, last_missing: u64, by: u64) -> Progress {
-        let end = Point { index, at_ms: 3 };
+        let end = RecoveryPoint { index, at_ms: 3 };
         let missing = Gap { first: 4, last: last_missing };
-        Progress::of(Reach { end, missing }, NodeId(by))
+        Progress::of(ArchiveExtent { end, missing }, NodeId(by))
     }
 
     #[test]

@@ -6,12 +6,12 @@
 
 use std::time::Duration;
 
-use quorate_api::audit::{Outcome, Record, Subject, printable};
+use quorate_api::audit::{Category, Outcome, Record, printable};
 use quorate_api::limits::USER_NAME_BYTES_MAX;
 use quorate_api::{CommandId, EventKind, command};
 use quorate_env::Mono;
 use quorate_keyspace::Flush;
-use quorate_replica::effects::AppliedFlushOrSwap;
+use quorate_replica::effects::AppliedFlush;
 
 /// The sustained rate limit for flush events is one per this interval.
 const INTERVAL: Duration = Duration::from_secs(10);
@@ -20,18 +20,18 @@ const BURST: u32 = 20;
 
 /// Limits the rate of flush events, and holds the largest flush that has not been reported yet.
 #[derive(Debug, Default)]
-pub(super) struct Flushes {
+pub(super) struct FlushLimiter {
     /// The rate limiter's token bucket, represented as the time at which the bucket is full again.
     full_at: Mono,
-    largest: Option<AppliedFlushOrSwap>,
+    largest: Option<AppliedFlush>,
     suppressed: u64,
 }
 
-impl Flushes {
+impl FlushLimiter {
     /// Records `flushed` in the audit log if its client is known to this node, and retains it if it
     /// is the largest unreported flush. `shard` is this member's shard number, or 0 outside a
     /// shard.
-    pub(super) fn add(&mut self, flushed: AppliedFlushOrSwap, shard: u16) {
+    pub(super) fn add(&mut self, flushed: AppliedFlush, shard: u16) {
         if let Some(sender) = &flushed.sender {
             sender
                 .audit
@@ -53,7 +53,7 @@ impl Flushes {
 
     /// Removes and returns the largest unreported flush with its event text, if the rate limit
     /// allows an event now.
-    pub(super) fn take_due(&mut self, now: Mono) -> Option<(AppliedFlushOrSwap, String)> {
+    pub(super) fn take_due(&mut self, now: Mono) -> Option<(AppliedFlush, String)> {
         let has_token = self.full_at.since(now) < INTERVAL * BURST;
         if !has_token {
             return None;
@@ -76,7 +76,7 @@ pub(super) fn kind(flush: &Flush) -> EventKind {
 
 /// Logs the address and user of the client that sent a flush. The event omits them, because readers
 /// of events may not have permission to see clients.
-pub(super) fn log_sender(flushed: &AppliedFlushOrSwap) {
+pub(super) fn log_sender(flushed: &AppliedFlush) {
     let Some(sender) = &flushed.sender else { return };
     let index = flushed.index.0;
     let protocol = sender.actor.protocol;
@@ -90,13 +90,10 @@ fn key_count(flush: &Flush) -> u64 {
     flush.databases.iter().map(|(_, keys)| keys).sum()
 }
 
-fn audit_record(
-    AppliedFlushOrSwap { index, flush, .. }: &AppliedFlushOrSwap,
-    shard: u16,
-) -> Record {
+fn audit_record(AppliedFlush { index, flush, .. }: &AppliedFlush, shard: u16) -> Record {
     let action = command::spec(flush.command).name.to_ascii_lowercase();
     let database = if flush.command == CommandId::Flushdb { flush.databases.first() } else { None };
-    let record = Record { db: database.map(|(db, _)| *db), ..Record::new(Subject::Flush, action) };
+    let record = Record { db: database.map(|(db, _)| *db), ..Record::new(Category::Flush, action) };
     let log = if shard == 0 { String::new() } else { format!(" of shard {shard}") };
     record.with(format!("entry {}{log}: {}", index.0, describe(flush)))
 }
@@ -122,13 +119,13 @@ mod tests {
 
     #[test]
     fn a_flood_of_flushes_is_rate_limited_and_the_largest_is_still_reported() {
-        let mut flushes = Flushes::default();
+        let mut flushes = FlushLimiter::default();
         let mut reported = Vec::new();
         let start = Mono(Duration::from_secs(5));
         for index in 1..=5000 {
             let databases = vec![(3, if index == 777 { 900 } else { 1 })];
             let flush = Flush { command: CommandId::Flushdb, databases };
-            flushes.add(AppliedFlushOrSwap { index: Index(index), flush, sender: None }, 0);
+            flushes.add(AppliedFlush { index: Index(index), flush, sender: None }, 0);
             reported.extend(flushes.take_due(start));
         }
         assert_eq!(reported.len(), BURST as usize);

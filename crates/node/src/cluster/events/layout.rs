@@ -4,14 +4,14 @@
 use quorate_api::EventKind;
 use quorate_api::placement::Move;
 use quorate_api::shards::Split;
-use quorate_replica::shards::{Layout, RequestedSplitOutcome};
+use quorate_replica::shards::{Layout, SplitDecision};
 
-use super::Difference;
+use super::TopologyChange;
 
-pub(super) fn differences(before: &Layout, after: &Layout) -> Vec<Difference> {
+pub(super) fn differences(before: &Layout, after: &Layout) -> Vec<TopologyChange> {
     let mut found = Vec::new();
     let mut record = |kind, member: Option<&String>, text| {
-        found.push(Difference { kind, member: member.cloned().unwrap_or_default(), text });
+        found.push(TopologyChange { kind, member: member.cloned().unwrap_or_default(), text });
     };
     if before.split != after.split {
         if let Some(plan) = &before.split {
@@ -85,17 +85,13 @@ fn describe_split_plan(plan: &Split, layout: &Layout) -> String {
     format!("shard {child} gets {keys} of {parent}, on {machines}, because {reason}")
 }
 
-fn describe_split_end(
-    plan: &Split,
-    wish: RequestedSplitOutcome,
-    after: &Layout,
-) -> (EventKind, String) {
+fn describe_split_end(plan: &Split, wish: SplitDecision, after: &Layout) -> (EventKind, String) {
     let child = plan.child;
     let keys = moved_keys(plan);
     let parent = plan.parent.name();
     if after.made_by.contains(&plan.number) {
         (EventKind::SplitEnded, format!("shard {child} serves {keys}"))
-    } else if wish == RequestedSplitOutcome::Adopt {
+    } else if wish == SplitDecision::Adopt {
         let why = format!("an operator has given shard {child} up");
         (EventKind::SplitCancelled, format!("{parent} serves {keys} again: {why}"))
     } else {
@@ -141,7 +137,7 @@ mod tests {
         });
         let none = Layout::default();
         let plan = Layout { split, ..Layout::default() };
-        let adopted = Layout { wish: RequestedSplitOutcome::Adopt, ..plan.clone() };
+        let adopted = Layout { wish: SplitDecision::Adopt, ..plan.clone() };
         let [from, to] = ["a", "b"].map(|name| Some(name.to_owned()));
         let moves = vec![Move { shard: child, from, to, reason: "so".to_owned(), begun_in: 2 }];
         let placed = Layout { placement: vec![vec!["b".to_owned()]], ..none.clone() };

@@ -9,7 +9,7 @@ use quorate_api::shards::{ShardId, by_cause, name_groups, who_leads};
 use quorate_api::{CommandId, Event, EventKind};
 use quorate_keyspace::Flush;
 use quorate_replica::Replica;
-use quorate_replica::effects::AppliedFlushOrSwap;
+use quorate_replica::effects::AppliedFlush;
 
 use super::flushes;
 use crate::context::local::LocalNode;
@@ -85,12 +85,7 @@ impl ShardEventQueue {
         self.push(event.index, payload);
     }
 
-    pub(super) fn add_flush(
-        &mut self,
-        local: &LocalNode,
-        flushed: &AppliedFlushOrSwap,
-        text: &str,
-    ) {
+    pub(super) fn add_flush(&mut self, local: &LocalNode, flushed: &AppliedFlush, text: &str) {
         if local.is_shard() {
             let is_rate_limited = text != flushes::describe(&flushed.flush);
             self.push(

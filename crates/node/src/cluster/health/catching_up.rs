@@ -23,7 +23,7 @@ const LAGGING_TIMEOUTS: u32 = 14;
 
 /// Measures how long a member takes to apply a committed log entry, for one entry at a time.
 #[derive(Clone, Copy, Debug, Default)]
-struct Probe {
+struct LagProbe {
     index: Index,
     is_pending: bool,
     /// The ticks since the probe for `index` started. For this node's own probe, the count restarts
@@ -32,7 +32,7 @@ struct Probe {
     is_current: bool,
 }
 
-impl Probe {
+impl LagProbe {
     fn begin(&mut self, index: Index) {
         assert!(!self.is_pending, "restarting a pending probe would hide the member's lag");
         self.index = index;
@@ -58,9 +58,9 @@ impl Probe {
 }
 
 #[derive(Debug, Default)]
-pub(crate) struct CatchingUp {
-    own: Probe,
-    others: BTreeMap<NodeId, Probe>,
+pub(crate) struct LagTracker {
+    own: LagProbe,
+    others: BTreeMap<NodeId, LagProbe>,
     /// The log index in the latest probe that this node has received from each member.
     received_probes: BTreeMap<NodeId, Index>,
     /// The number of ticks with a known leader since this node started or was last isolated.
@@ -70,7 +70,7 @@ pub(crate) struct CatchingUp {
     current: Vec<NodeId>,
 }
 
-impl CatchingUp {
+impl LagTracker {
     /// Returns true if `node` is catching up, which means that it is not known to have applied the
     /// entries committed a few seconds ago.
     pub(crate) fn has(&self, replica: &Replica, node: NodeId) -> bool {
@@ -104,7 +104,7 @@ impl CatchingUp {
     /// Resets this node's own lag measurement, because an isolated node cannot know which entries
     /// it is missing.
     pub(crate) fn doubt_itself(&mut self) {
-        self.own = Probe::default();
+        self.own = LagProbe::default();
         self.ticks_with_leader = 0;
         self.received_probes.clear();
     }

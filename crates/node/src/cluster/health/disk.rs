@@ -64,7 +64,7 @@ impl WorstReport {
 }
 
 #[derive(Debug, Default)]
-pub(crate) struct DiskWatch {
+pub(crate) struct DiskMonitor {
     /// When this node last started a leadership transfer because its disk was slow.
     last_transfer_at: Option<Mono>,
     /// When this node's disk became too slow for a leader. `None` while the latency is normal.
@@ -104,7 +104,7 @@ fn is_majority_stalled(replica: &Replica, gossip: &Gossip, own: DiskReport) -> b
         && !has_majority_within(DiskReport::Degraded)
 }
 
-impl DiskWatch {
+impl DiskMonitor {
     /// Describes the problem if this node's disk is slow or full, or was in the last few seconds.
     pub(crate) fn disk_trouble(&self, replica: &Replica) -> Option<String> {
         Some(match self.report(replica) {

@@ -20,7 +20,7 @@ use quorate_replica::{NodeMemoryUsage, PeerClockAgreement, Replica};
 
 use super::gossip_interval::GossipInterval;
 use crate::cluster::health::disk::report::DiskReport;
-use crate::cluster::health::machines::Machines;
+use crate::cluster::health::machines::NodeReports;
 use crate::context::local::LocalNode;
 
 /// In a sharded cluster, nodes count as equally full if their available memory differs by at most
@@ -113,7 +113,7 @@ pub(crate) struct Gossip {
     last_sent: (u64, AlarmKinds),
     /// The disk state that this node sent in its last health report.
     own_disk: DiskReport,
-    pub(crate) machines: Machines,
+    pub(crate) machines: NodeReports,
 }
 
 impl Gossip {

@@ -6,7 +6,7 @@ use quorate_replica::Replica;
 use tokio::sync::watch;
 
 use super::gossip_interval::GossipInterval;
-use crate::cluster::health::catching_up::CatchingUp;
+use crate::cluster::health::catching_up::LagTracker;
 
 /// While the node is cut off, it notifies the protocol front-ends again after this many election
 /// timeouts. The interval is long because each notification disconnects subscribers that have
@@ -19,7 +19,7 @@ pub(crate) struct Isolation {
     last_leader: Option<NodeId>,
     /// How many times this node has seen a new leader, or regained a leader after being cut off.
     pub(crate) leader_changes: u64,
-    pub(crate) catching_up: CatchingUp,
+    pub(crate) catching_up: LagTracker,
     changes: watch::Sender<()>,
 }
 

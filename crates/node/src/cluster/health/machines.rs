@@ -18,12 +18,12 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_api::placement;
-use quorate_api::scope::CrossSlot;
+use quorate_api::scope::CrossSlotReport;
 use quorate_consensus::NodeId;
 use quorate_consensus::codec::{DecodeError, WireReader, put_bytes, put_varint};
 use quorate_consensus::peers::NodeShardingRole;
 use quorate_env::Mono;
-use quorate_replica::presentation::AdvertisedTopologySettings;
+use quorate_replica::presentation::TopologySettings;
 use quorate_replica::{CrossSlotHistory, NodeMemoryUsage, Replica};
 
 use crate::context::cluster_settings::{ClusterSettings, LIMIT_VERSION, SETTINGS};
@@ -42,7 +42,7 @@ const LOAD_LIFETIME: Duration = Duration::from_secs(30);
 
 /// The conditions that can prevent the first shard split of an unsharded cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Obstacles {
+pub struct SplitBlockers {
     /// The members that are embedded in an application. Embedded nodes do not support shards.
     pub embedded: Vec<String>,
     /// The members that have not reported whether they support shards. Before cluster format 4,
@@ -50,12 +50,12 @@ pub struct Obstacles {
     pub unheard: Vec<String>,
     /// The cross-slot requests that any member has seen. A sharded cluster would reject these
     /// requests.
-    pub cross_slot: CrossSlot,
+    pub cross_slot: CrossSlotReport,
 }
 
 /// The memory usage, capacity and settings that the other members have sent in health reports.
 #[derive(Debug, Default)]
-pub(crate) struct Machines {
+pub(crate) struct NodeReports {
     loads: BTreeMap<NodeId, (Mono, NodeMemoryUsage)>,
     /// For each member: whether it supports shards, and how many cross-slot requests it has seen.
     obstacles: BTreeMap<NodeId, (bool, u64)>,
@@ -65,7 +65,7 @@ pub(crate) struct Machines {
     /// The applied index of each member. Only members of an unsharded cluster report it.
     applied: BTreeMap<NodeId, u64>,
     /// How each member presents the cluster's topology to Redis clients.
-    pub(crate) presentations: BTreeMap<NodeId, AdvertisedTopologySettings>,
+    pub(crate) presentations: BTreeMap<NodeId, TopologySettings>,
     /// The free space on this member's data volume. `None` until the first measurement.
     pub(crate) free_disk_bytes: Option<u64>,
     /// The memory pressure that this member sent in its last health report.
@@ -80,7 +80,7 @@ pub(super) fn can_run_shards(local: &LocalNode) -> bool {
     local.config.sharding != NodeShardingRole::Unsupported
 }
 
-impl Machines {
+impl NodeReports {
     /// Encodes the tagged sections for this member's next health report.
     pub(crate) fn encode(&mut self, local: &LocalNode, replica: &Replica) -> Bytes {
         let mut out = Vec::new();
@@ -99,7 +99,7 @@ impl Machines {
         }
         let is_unsharded = replica.is_without_shards() && !local.is_shard();
         if is_unsharded {
-            let CrossSlot { count, last_ms, names } = replica.cross_slot();
+            let CrossSlotReport { count, last_ms, names } = replica.cross_slot();
             if let Some(capacity) = self.own_capacity(replica) {
                 put(CAPACITY, &capacity);
             }
@@ -214,15 +214,15 @@ impl Machines {
 
     /// The memory limit, free disk space and memory usage of each member that has reported them.
     /// Only members of an unsharded cluster report these values.
-    pub(crate) fn capacities(&self, replica: &Replica) -> Vec<placement::MachineLoad> {
+    pub(crate) fn capacities(&self, replica: &Replica) -> Vec<placement::ReportedLoad> {
         let own = self.own_capacity(replica);
         let loads = replica.members().iter().filter_map(|(node, member)| {
             let capacity =
                 if node == replica.node() { own.as_ref() } else { self.capacities.get(&node) }?;
             let name = member.name.clone();
             let &[max_memory_bytes, free_disk_bytes, root_bytes] = capacity;
-            let load = placement::MachineLoad { name, root_bytes, ..<_>::default() };
-            Some(placement::MachineLoad { max_memory_bytes, free_disk_bytes, ..load })
+            let load = placement::ReportedLoad { name, root_bytes, ..<_>::default() };
+            Some(placement::ReportedLoad { max_memory_bytes, free_disk_bytes, ..load })
         });
         loads.collect()
     }
@@ -234,8 +234,9 @@ impl Machines {
 
     /// Collects the obstacles to the first shard split from this node and the other members'
     /// reports.
-    pub(crate) fn obstacles(&self, local: &LocalNode, replica: &Replica) -> Obstacles {
-        let mut found = Obstacles { cross_slot: replica.cross_slot(), ..Obstacles::default() };
+    pub(crate) fn obstacles(&self, local: &LocalNode, replica: &Replica) -> SplitBlockers {
+        let mut found =
+            SplitBlockers { cross_slot: replica.cross_slot(), ..SplitBlockers::default() };
         for (node, member) in replica.members().iter() {
             let own = (node == replica.node()).then(|| (can_run_shards(local), 0));
             let Some((can_run, count)) = own.or(self.obstacles.get(&node).copied()) else {

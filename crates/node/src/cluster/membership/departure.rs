@@ -19,7 +19,7 @@ use crate::context::outcome::{UNCONFIRMED, request_timeout, respond};
 
 /// Tracks the confirmation of the latest membership change that removed or demoted a voter.
 #[derive(Debug, Default)]
-pub(crate) struct Departure {
+pub(crate) struct VoterRemoval {
     /// The log index of the membership change. `None` once a majority of the remaining voters has
     /// persisted that the change is committed.
     unconfirmed_index: Option<Index>,
@@ -33,7 +33,7 @@ pub(crate) struct Departure {
     pub(super) pending_removals: Vec<PendingChange>,
 }
 
-impl Departure {
+impl VoterRemoval {
     pub(crate) fn is_confirmed(&self) -> bool {
         self.unconfirmed_index.is_none()
     }

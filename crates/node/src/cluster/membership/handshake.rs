@@ -6,7 +6,7 @@ use quorate_replica::Replica;
 use crate::cluster::membership::Membership;
 use crate::cluster::membership::formats::check_format;
 use crate::cluster::membership::splits::check_caller;
-use crate::cluster::registration::{Registered, Registration};
+use crate::cluster::registration::{JoinFuture, Registration};
 use crate::context::local::LocalNode;
 use crate::context::rejection::PeerRejection;
 
@@ -15,7 +15,7 @@ pub(crate) enum Decision {
     Accept,
     /// This node is registering as a member. Evaluate the handshake again when the registration
     /// completes.
-    Wait(Registered),
+    Wait(JoinFuture),
 }
 
 impl Membership {

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use quorate_api::EventKind;
 use quorate_consensus::peers::LinkKind;
-use quorate_consensus::planted::{self, Planted};
+use quorate_consensus::planted::{self, PlantedBug};
 use quorate_consensus::{ConfigurationChange, Index, MemberChange, NodeId};
 use quorate_env::Mono;
 use quorate_replica::Replica;
@@ -15,8 +15,8 @@ use quorate_replica::disk_state::DiskState;
 use quorate_replica::frames::Frame;
 use quorate_replica::members::{ConfChangeMetadata, DesiredRole, Member};
 
-use super::policy::{Failure, ObservedMember, REBALANCE_INTERVAL, Role, Situation, Step, decide};
-use super::stalls::Stalls;
+use super::policy::{Failure, ObservedMember, PolicyInput, REBALANCE_INTERVAL, Role, Step, decide};
+use super::stalls::StallDetector;
 use crate::cluster::events::Events;
 use crate::cluster::health::Health;
 use crate::cluster::membership::has_placement;
@@ -58,7 +58,7 @@ impl HealthTimers {
 
 /// The leader's observations of member health in its current term. A new leader starts from zero.
 #[derive(Debug, Default)]
-pub(crate) struct Healing {
+pub(crate) struct HealthTracker {
     /// The time of the last observation, while a member policy is set.
     at: Option<Mono>,
     members: BTreeMap<NodeId, HealthTimers>,
@@ -115,7 +115,7 @@ impl ManualTransfer {
     }
 }
 
-impl Healing {
+impl HealthTracker {
     /// How long `node` has been unreachable. Returns `None` unless the member policy allows another
     /// node to replace it.
     pub(super) fn replaceable_downtime(&self, replica: &Replica, node: NodeId) -> Option<Duration> {
@@ -143,7 +143,7 @@ impl Healing {
     }
 
     /// Updates the leader's health timers for each member. Called on each tick.
-    pub(crate) fn observe(&mut self, replica: &Replica, health: &Health, stalls: &Stalls) {
+    pub(crate) fn observe(&mut self, replica: &Replica, health: &Health, stalls: &StallDetector) {
         let Some((group, policy)) = replica.group().zip(replica.members().policy()) else {
             *self = Self::default();
             return;
@@ -199,11 +199,11 @@ impl Healing {
     }
 
     /// Collects the policy's inputs. Returns `None` while a membership change is in progress.
-    fn situation<'a>(
+    fn policy_input<'a>(
         &self,
         replica: &'a Replica,
         manual: &ManualTransfer,
-    ) -> Option<Situation<'a>> {
+    ) -> Option<PolicyInput<'a>> {
         let members = replica.members();
         if replica.is_changing_members() {
             return None;
@@ -234,7 +234,7 @@ impl Healing {
             })
         });
         let is_chosen = manual.0.is_some_and(|at| replica.now().since(at) < MANUAL_TRANSFER_HOLD);
-        Some(Situation {
+        Some(PolicyInput {
             policy: members.policy()?,
             leader: replica.node(),
             members: observed.collect(),
@@ -253,13 +253,13 @@ impl Healing {
         manual: &ManualTransfer,
         events: &mut Events,
     ) {
-        let situation = self.situation(replica, manual);
-        let Some((step, reason)) = situation.and_then(|it| decide(&it)) else { return };
+        let policy_input = self.policy_input(replica, manual);
+        let Some((step, reason)) = policy_input.and_then(|it| decide(&it)) else { return };
         let change = match step {
             Step::Swap { old, new } => {
                 assert_ne!(old, replica.node(), "the policy never swaps out the leader");
                 let mut steps = vec![MemberChange::Promote(new), MemberChange::AddLearner(old)];
-                if planted::is(Planted::SwapInTwoSteps) {
+                if planted::is(PlantedBug::SwapInTwoSteps) {
                     steps.remove(0);
                 }
                 self.since_swap = Duration::ZERO;

@@ -12,7 +12,7 @@ use crate::cluster::membership::Membership;
 use crate::cluster::membership::addresses::member_of;
 use crate::cluster::membership::formats::check_format;
 use crate::cluster::membership::has_placement;
-use crate::cluster::membership::healing::{Healing, forget};
+use crate::cluster::membership::healing::{HealthTracker, forget};
 use crate::context::directories::check_number;
 use crate::context::local::LocalNode;
 use crate::context::outcome::{Outcome, refused, respond};
@@ -29,7 +29,7 @@ impl Membership {
         &mut self,
         local: &LocalNode,
         replica: &mut Replica,
-        healing: &Healing,
+        healing: &HealthTracker,
         info: &NodeInfo,
         reply_to: oneshot::Sender<Outcome>,
     ) {
@@ -120,7 +120,7 @@ impl Membership {
         &mut self,
         local: &LocalNode,
         replica: &mut Replica,
-        healing: &Healing,
+        healing: &HealthTracker,
         mut info: NodeInfo,
         reply_to: oneshot::Sender<Outcome>,
     ) {
@@ -168,7 +168,7 @@ impl Membership {
         &self,
         local: &LocalNode,
         replica: &Replica,
-        healing: &Healing,
+        healing: &HealthTracker,
         info: &NodeInfo,
     ) -> Option<NodeId> {
         let members = replica.members();
@@ -226,7 +226,7 @@ impl Membership {
     fn check_same_name_replacement(
         &self,
         replica: &Replica,
-        healing: &Healing,
+        healing: &HealthTracker,
         (old, member): (NodeId, &Member),
         info: &NodeInfo,
     ) -> Result<(), Outcome> {

@@ -2,8 +2,9 @@
 //! function of the policy and the leader's observations (`docs/design/membership.md`).
 //!
 //! No step reduces the number of voters, except in a root group whose shards are distributed across
-//! nodes. Every swap or leadership transfer that is not caused by a failure lowers the [`Cost`] of
-//! the voters or moves leadership to a preferred zone, so a cluster without failures converges.
+//! nodes. Every swap or leadership transfer that is not caused by a failure lowers the
+//! [`ZonePenalty`] of the voters or moves leadership to a preferred zone, so a cluster without
+//! failures converges.
 
 #[cfg(test)]
 mod tests;
@@ -73,7 +74,7 @@ pub(super) struct ObservedMember<'a> {
 
 /// The inputs from which the member policy chooses its next step.
 #[derive(Clone, Debug)]
-pub(super) struct Situation<'a> {
+pub(super) struct PolicyInput<'a> {
     pub(super) policy: &'a MemberPolicy,
     pub(super) leader: NodeId,
     pub(super) members: Vec<ObservedMember<'a>>,
@@ -104,7 +105,7 @@ pub(super) enum Step {
 /// Measures how badly a set of voters violates the policy's zone rules. Fields are compared in
 /// order, most severe first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-struct Cost {
+struct ZonePenalty {
     /// The number of voters in zones that the policy excludes from voting.
     in_excluded_zones: usize,
     /// The number of pairs of voters that share a zone.
@@ -117,25 +118,25 @@ struct Cost {
 type Decision = Option<(Step, String)>;
 
 /// Returns the policy step with the highest priority, if any step is due.
-pub(super) fn decide(situation: &Situation<'_>) -> Decision {
-    let responding = situation.voters().filter(|voter| voter.unreachable_for.is_none()).count();
-    if responding <= situation.voters().count() / 2 {
+pub(super) fn decide(policy_input: &PolicyInput<'_>) -> Decision {
+    let responding = policy_input.voters().filter(|voter| voter.unreachable_for.is_none()).count();
+    if responding <= policy_input.voters().count() / 2 {
         // Without a responding majority, the leader itself may be partitioned, so change nothing.
         return None;
     }
     let steps = [
-        Situation::replace_failed_voter,
-        Situation::resign,
-        Situation::fill_vacancy,
-        Situation::demote_excess_voter,
-        Situation::balance_zones,
-        Situation::move_leadership,
-        Situation::remove_unreachable,
+        PolicyInput::replace_failed_voter,
+        PolicyInput::resign,
+        PolicyInput::fill_vacancy,
+        PolicyInput::demote_excess_voter,
+        PolicyInput::balance_zones,
+        PolicyInput::move_leadership,
+        PolicyInput::remove_unreachable,
     ];
-    steps.into_iter().find_map(|step| step(situation))
+    steps.into_iter().find_map(|step| step(policy_input))
 }
 
-impl<'a> Situation<'a> {
+impl<'a> PolicyInput<'a> {
     fn voters(&self) -> impl Iterator<Item = &ObservedMember<'a>> {
         self.members.iter().filter(|member| member.role == Role::Voter)
     }
@@ -161,12 +162,16 @@ impl<'a> Situation<'a> {
         self.is_stable(Some(self.since_swap)) && others.all(|it| self.is_stable(it.caught_up_for))
     }
 
-    /// The zone [`Cost`] of the voter set after removing `old` and adding `new`.
-    fn cost(&self, old: Option<&ObservedMember<'a>>, new: Option<&ObservedMember<'a>>) -> Cost {
+    /// The zone [`ZonePenalty`] of the voter set after removing `old` and adding `new`.
+    fn cost(
+        &self,
+        old: Option<&ObservedMember<'a>>,
+        new: Option<&ObservedMember<'a>>,
+    ) -> ZonePenalty {
         let staying = self.voters().filter(|it| old.is_none_or(|old| old.node != it.node));
         let spread = ZoneSpread::of(staying.map(|it| it.zone).chain(new.map(|it| it.zone)));
         let excluded = spread.counts().filter(|(zone, _)| !self.policy.may_vote_in(zone));
-        Cost {
+        ZonePenalty {
             in_excluded_zones: excluded.map(|(_, count)| count).sum(),
             same_zone_pairs: spread.pairs_in_same_zone(),
             lacks_lead_zone: spread.is_missing(self.policy.lead_in.as_deref()),

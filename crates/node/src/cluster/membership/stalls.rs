@@ -17,7 +17,7 @@ const FAILED_TRANSFERS_MAX: u64 = 3;
 
 /// The leader's view of the members' replication progress.
 #[derive(Debug, Default)]
-pub(crate) struct Stalls {
+pub(crate) struct StallDetector {
     observed_at: Mono,
     /// For each lagging member: its last acknowledged log index, and how long that index has been
     /// unchanged.
@@ -26,7 +26,7 @@ pub(crate) struct Stalls {
     has_healthy_majority: bool,
 }
 
-impl Stalls {
+impl StallDetector {
     pub(crate) const NONE: Self = Self {
         observed_at: Mono(Duration::ZERO),
         waiting: BTreeMap::new(),

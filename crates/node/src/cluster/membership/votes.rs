@@ -1,8 +1,8 @@
 //! Promotes learners and replaces voters, and checks that a majority stays reachable.
 
-use quorate_api::Caution;
+use quorate_api::QuorumCheck;
 use quorate_api::limits::VOTERS_MAX;
-use quorate_consensus::planted::{self, Planted};
+use quorate_consensus::planted::{self, PlantedBug};
 use quorate_consensus::{ConfigurationChange, Group, MemberChange, MembershipConfig, NodeId};
 use quorate_replica::Replica;
 use quorate_replica::members::{ConfChangeMetadata, DesiredRole, Member};
@@ -14,12 +14,12 @@ use crate::cluster::health::gossip::Gossip;
 pub(crate) fn check_majority_without(
     replica: &Replica,
     node: NodeId,
-    caution: Caution,
+    quorum_check: QuorumCheck,
 ) -> Result<(), String> {
     let mut remaining = replica.configuration().clone();
     remaining.voters.retain(|voter| *voter != node);
     let missing = missing_for_majority(replica, &remaining);
-    if caution == Caution::Force || missing.is_empty() {
+    if quorum_check == QuorumCheck::Force || missing.is_empty() {
         return Ok(());
     }
     let name = |node| replica.name_of(node);
@@ -74,7 +74,7 @@ pub(crate) fn promotion(replica: &mut Replica, gossip: &Gossip) -> Option<Config
         configuration.voters.len() < VOTERS_MAX && replica.members().policy().is_none();
     let mut ready = configuration.learners.clone();
     ready.retain(|node| has_caught_up(replica, *node));
-    if planted::is(Planted::MembersWithoutJoint) && has_vacancy && ready.len() > 1 {
+    if planted::is(PlantedBug::MembersWithoutJoint) && has_vacancy && ready.len() > 1 {
         let steps = ready.iter().map(|node| MemberChange::Promote(*node)).collect();
         return Some(ConfigurationChange { steps, context: ConfChangeMetadata::None.encode() });
     }

@@ -4,10 +4,10 @@
 
 use bytes::Bytes;
 use quorate_api::Status;
-use quorate_api::backup::archive::Point;
+use quorate_api::backup::archive::RecoveryPoint;
 use quorate_api::growth::{SplitProgress, SplitStep};
 use quorate_api::limits::SHARDS_MAX;
-use quorate_api::placement::MachineLoad;
+use quorate_api::placement::ReportedLoad;
 use quorate_api::shards::ShardId;
 use quorate_api::status::{MemberStatus, Wish};
 use quorate_consensus::codec::{DecodeError, WireReader, put_bytes, put_varint};
@@ -76,7 +76,7 @@ impl Table {
                 stamp_ms: reader.varint()?,
                 archived_ms: reader.varint()?,
                 from_ms: reader.varint()?,
-                end: Point { index: reader.varint()?, at_ms: reader.varint()? },
+                end: RecoveryPoint { index: reader.varint()?, at_ms: reader.varint()? },
             };
         }
         for row in table.shards.values_mut().filter(|it| it.status.can_evict_caches == Some(true)) {
@@ -91,14 +91,14 @@ fn read_shard(reader: &mut WireReader) -> Result<ShardId, DecodeError> {
     shard.filter(|it| usize::from(*it) <= SHARDS_MAX).map(ShardId).ok_or(DecodeError::Range)
 }
 
-pub(crate) fn put_load(out: &mut Vec<u8>, it: &MachineLoad) {
+pub(crate) fn put_load(out: &mut Vec<u8>, it: &ReportedLoad) {
     put_bytes(out, it.name.as_bytes());
     put_numbers(out, &[it.shards, it.memory_bytes, it.root_bytes, it.max_memory_bytes]);
     put_numbers(out, &[it.disk_bytes, it.free_disk_bytes, it.arriving_bytes]);
 }
 
-pub(crate) fn read_load(reader: &mut WireReader) -> Result<MachineLoad, DecodeError> {
-    Ok(MachineLoad {
+pub(crate) fn read_load(reader: &mut WireReader) -> Result<ReportedLoad, DecodeError> {
+    Ok(ReportedLoad {
         name: reader.text()?,
         shards: reader.varint()?,
         memory_bytes: reader.varint()?,

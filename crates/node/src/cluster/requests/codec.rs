@@ -5,7 +5,7 @@
 use bytes::Bytes;
 use quorate_api::placement::LayoutStatus;
 use quorate_api::status::{MemberStatus, Role, Wish};
-use quorate_api::{AdminReply, AdminRequest, Caution, Error, Status};
+use quorate_api::{AdminReply, AdminRequest, Error, QuorumCheck, Status};
 use quorate_consensus::codec::{DecodeError, WireReader, put_bytes, put_varint};
 use quorate_replica::failure;
 use quorate_replica::members::policy::{put_policy, read_policy};
@@ -24,27 +24,27 @@ fn read_option(reader: &mut WireReader) -> Result<Option<String>, DecodeError> {
     Ok(some.then_some(text))
 }
 
-fn read_caution(reader: &mut WireReader) -> Result<Caution, DecodeError> {
-    Ok(if reader.bool()? { Caution::Force } else { Caution::KeepMajority })
+fn read_caution(reader: &mut WireReader) -> Result<QuorumCheck, DecodeError> {
+    Ok(if reader.bool()? { QuorumCheck::Force } else { QuorumCheck::KeepMajority })
 }
 
 /// Encodes an administrative request for forwarding to another member.
 pub fn encode_request(request: &AdminRequest) -> Bytes {
     let mut out = Vec::new();
     match request {
-        AdminRequest::Leave { member, caution } => {
+        AdminRequest::Leave { member, quorum_check } => {
             out.push(1);
             put_bytes(&mut out, member.as_bytes());
-            out.push(u8::from(*caution == Caution::Force));
+            out.push(u8::from(*quorum_check == QuorumCheck::Force));
         }
         AdminRequest::Promote { member } => {
             out.push(4);
             put_bytes(&mut out, member.as_bytes());
         }
-        AdminRequest::Demote { member, caution } => {
+        AdminRequest::Demote { member, quorum_check } => {
             out.push(5);
             put_bytes(&mut out, member.as_bytes());
-            out.push(u8::from(*caution == Caution::Force));
+            out.push(u8::from(*quorum_check == QuorumCheck::Force));
         }
         AdminRequest::Transfer { to } => {
             out.push(2);
@@ -83,7 +83,7 @@ pub fn decode_request(bytes: Bytes) -> Option<AdminRequest> {
     let request = match reader.u8().ok()? {
         1 => AdminRequest::Leave {
             member: reader.text().ok()?,
-            caution: read_caution(&mut reader).ok()?,
+            quorum_check: read_caution(&mut reader).ok()?,
         },
         2 => AdminRequest::Transfer { to: read_option(&mut reader).ok()? },
         3 => AdminRequest::ClusterStatus,
@@ -94,7 +94,7 @@ pub fn decode_request(bytes: Bytes) -> Option<AdminRequest> {
         4 => AdminRequest::Promote { member: reader.text().ok()? },
         5 => AdminRequest::Demote {
             member: reader.text().ok()?,
-            caution: read_caution(&mut reader).ok()?,
+            quorum_check: read_caution(&mut reader).ok()?,
         },
         _ => return None,
     };
@@ -299,9 +299,12 @@ mod tests {
     #[test]
     fn requests_and_failures_round_trip() {
         for request in [
-            AdminRequest::Leave { member: "n3".to_owned(), caution: Caution::Force },
+            AdminRequest::Leave { member: "n3".to_owned(), quorum_check: QuorumCheck::Force },
             AdminRequest::Promote { member: "n3".to_owned() },
-            AdminRequest::Demote { member: "n3".to_owned(), caution: Caution::KeepMajority },
+            AdminRequest::Demote {
+                member: "n3".to_owned(),
+                quorum_check: QuorumCheck::KeepMajority,
+            },
             AdminRequest::Transfer { to: None },
             AdminRequest::Transfer { to: Some("n2".to_owned()) },
             AdminRequest::ClusterStatus,

@@ -13,12 +13,12 @@ use quorate_api::shards::Split;
 use quorate_api::{AdminReply, Error, duration};
 use quorate_consensus::{ConfigurationChange, MemberChange};
 use quorate_replica::members::ConfChangeMetadata;
-use quorate_replica::shards::{Layout, RequestedSplitOutcome};
-use quorate_replica::{CrossSlotHistory, ObservedCrossSlotCommand, Replica};
+use quorate_replica::shards::{Layout, SplitDecision};
+use quorate_replica::{CrossSlotCommand, CrossSlotHistory, Replica};
 
 use super::voters::Action;
 use crate::cluster::health::Health;
-use crate::cluster::health::machines::Obstacles;
+use crate::cluster::health::machines::SplitBlockers;
 use crate::context::local::LocalNode;
 use crate::context::outcome::{Outcome, refused};
 
@@ -68,7 +68,7 @@ pub(super) fn check_first_split(
     is_forced: bool,
 ) -> Outcome {
     let machines = &health.gossip.machines;
-    let Obstacles { embedded, unheard, .. } = machines.obstacles(local, replica);
+    let SplitBlockers { embedded, unheard, .. } = machines.obstacles(local, replica);
     let is_unreachable = |node| node != replica.node() && !replica.is_reachable(node);
     if let Some((_, member)) = replica.members().iter().find(|(node, _)| is_unreachable(*node)) {
         return refused(format!(
@@ -97,12 +97,11 @@ pub(super) fn check_first_split(
 }
 
 fn describe_cross_slot(history: &CrossSlotHistory, now_ms: u64) -> String {
-    let describe =
-        |ObservedCrossSlotCommand { name, last_ms, example }: &ObservedCrossSlotCommand| {
-            let ago = duration::rounded(Duration::from_millis(now_ms.saturating_sub(*last_ms)));
-            let separator = if example.is_empty() { "" } else { ", " };
-            format!("{name} (last seen {ago} ago{separator}{example})")
-        };
+    let describe = |CrossSlotCommand { name, last_ms, example }: &CrossSlotCommand| {
+        let ago = duration::rounded(Duration::from_millis(now_ms.saturating_sub(*last_ms)));
+        let separator = if example.is_empty() { "" } else { ", " };
+        format!("{name} (last seen {ago} ago{separator}{example})")
+    };
     format!(
         "clients have sent requests with keys in several slots: {}. With shards, these requests \
          fail with CROSSSLOT. Give such keys a common {{tag}}, or move these clients to a database \
@@ -153,7 +152,7 @@ pub(super) fn set_layout(replica: &Replica, bytes: Bytes) -> Action {
         // can't confuse this split with a cancelled one.
         let layout = Arc::make_mut(&mut layout);
         layout.split = Some(Split { number: layout.version, ..plan });
-        layout.wish = RequestedSplitOutcome::GoOn;
+        layout.wish = SplitDecision::GoOn;
     }
     // Promoting the leader, which is already a voter, is a no-op. The change only replicates the
     // layout.

@@ -2,7 +2,7 @@
 
 use quorate_api::error::cause::Cause;
 use quorate_api::limits::VOTERS_MAX;
-use quorate_api::{AdminReply, AdminRequest, Caution};
+use quorate_api::{AdminReply, AdminRequest, QuorumCheck};
 use quorate_consensus::{ConfigurationChange, MemberChange, NodeId};
 use quorate_replica::Replica;
 use quorate_replica::members::{ConfChangeMetadata, DesiredRole, Member};
@@ -21,7 +21,7 @@ pub(crate) enum Action {
 }
 
 /// Handles a request to remove `member` from the cluster.
-pub(crate) fn leave(replica: &Replica, member: &str, caution: Caution) -> Action {
+pub(crate) fn leave(replica: &Replica, member: &str, quorum_check: QuorumCheck) -> Action {
     let Some(node) = replica.members().find(member) else {
         return Action::Respond(refused(format!("no member has the name or address {member:?}")));
     };
@@ -32,15 +32,15 @@ pub(crate) fn leave(replica: &Replica, member: &str, caution: Caution) -> Action
         ));
     }
     if configuration.is_voter(node)
-        && let Err(why) = check_majority_without(replica, node, caution)
+        && let Err(why) = check_majority_without(replica, node, quorum_check)
     {
         return Action::Respond(refused(why));
     }
-    if caution != Caution::Force && replica.is_needed_by_shards(node) {
+    if quorum_check != QuorumCheck::Force && replica.is_needed_by_shards(node) {
         return Action::Respond(Err(Cause::voter_in_shard(&replica.name_of(node))));
     }
     if node == replica.node() {
-        let request = AdminRequest::Leave { member: member.to_owned(), caution };
+        let request = AdminRequest::Leave { member: member.to_owned(), quorum_check };
         return Action::TransferFirst(request);
     }
     let context = ConfChangeMetadata::Gone(node).encode();
@@ -48,7 +48,7 @@ pub(crate) fn leave(replica: &Replica, member: &str, caution: Caution) -> Action
 }
 
 /// Handles a request to make `member` a permanent learner.
-pub(crate) fn demote(replica: &Replica, member: &str, caution: Caution) -> Action {
+pub(crate) fn demote(replica: &Replica, member: &str, quorum_check: QuorumCheck) -> Action {
     let Some((node, row)) = row(replica, member) else {
         return Action::Respond(refused(format!("no member has the name or address {member:?}")));
     };
@@ -63,11 +63,11 @@ pub(crate) fn demote(replica: &Replica, member: &str, caution: Caution) -> Actio
         ));
     }
     if is_voter {
-        if let Err(why) = check_majority_without(replica, node, caution) {
+        if let Err(why) = check_majority_without(replica, node, quorum_check) {
             return Action::Respond(refused(why));
         }
         if node == replica.node() {
-            let request = AdminRequest::Demote { member: member.to_owned(), caution };
+            let request = AdminRequest::Demote { member: member.to_owned(), quorum_check };
             return Action::TransferFirst(request);
         }
     }

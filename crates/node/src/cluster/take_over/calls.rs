@@ -48,9 +48,9 @@ impl Recipient {
 /// The state of all take-over notifications, shared with the tasks that send them. At most one task
 /// runs for each pair of old cluster and address.
 #[derive(Debug, Default)]
-pub(super) struct Calls(Rc<RefCell<BTreeMap<(ClusterId, String), Recipient>>>);
+pub(super) struct Notifications(Rc<RefCell<BTreeMap<(ClusterId, String), Recipient>>>);
 
-impl Calls {
+impl Notifications {
     /// Notifies the node at `addr` that the cluster `by` has taken over from `old`, unless the
     /// previous notification is still in progress.
     pub(super) fn notify(

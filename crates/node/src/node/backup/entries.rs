@@ -15,7 +15,9 @@ use bytes::{Buf as _, Bytes};
 use quorate_consensus::log::LogEntry;
 use quorate_consensus::{Index, Term};
 
-use super::file::{BLOCK_BYTES, BackupError, Header, Kind, Packer, Unpacker, damage, length};
+use super::file::{
+    BLOCK_BYTES, BackupError, BlockReader, BlockWriter, Header, Kind, damage, length,
+};
 
 const HEAD_BYTES: usize = 13;
 const DIGEST_BYTES: usize = 8;
@@ -24,7 +26,7 @@ const ENTRY_BYTES_MAX: usize = 64 * 1024 * 1024;
 
 /// Compresses log entries into an archive file, one block at a time.
 pub struct EntryWriter {
-    packer: Packer,
+    block_writer: BlockWriter,
     entries: VecDeque<LogEntry>,
     /// The remaining bytes of an entry that did not fit into the previous block.
     rest: Bytes,
@@ -45,8 +47,11 @@ impl EntryWriter {
     /// # Errors
     /// There is no memory for the compressor.
     pub fn new(header: &Header, base: Index) -> io::Result<(Self, Vec<u8>)> {
-        let (packer, start) = Packer::new(header, Kind::EntriesAfter(base))?;
-        Ok((Self { packer, entries: VecDeque::new(), rest: Bytes::new(), raw: Vec::new() }, start))
+        let (block_writer, start) = BlockWriter::new(header, Kind::EntriesAfter(base))?;
+        Ok((
+            Self { block_writer, entries: VecDeque::new(), rest: Bytes::new(), raw: Vec::new() },
+            start,
+        ))
     }
 
     /// Queues the next entries for compression.
@@ -76,7 +81,7 @@ impl EntryWriter {
             self.raw.extend_from_slice(self.rest.split_at(fits).0);
             self.rest.advance(fits);
         }
-        self.packer.block(self.raw.split_at(BLOCK_BYTES).0, out)?;
+        self.block_writer.block(self.raw.split_at(BLOCK_BYTES).0, out)?;
         self.raw.drain(..BLOCK_BYTES);
         assert!(self.raw.len() < HEAD_BYTES, "only part of an entry header can overflow a block");
         Ok(())
@@ -92,8 +97,8 @@ impl EntryWriter {
             self.pack(out)?;
         }
         self.raw.extend_from_slice(&digest.to_le_bytes());
-        self.raw.chunks(BLOCK_BYTES).try_for_each(|raw| self.packer.block(raw, out))?;
-        self.packer.end(out);
+        self.raw.chunks(BLOCK_BYTES).try_for_each(|raw| self.block_writer.block(raw, out))?;
+        self.block_writer.end(out);
         Ok(())
     }
 }
@@ -102,7 +107,7 @@ impl EntryWriter {
 /// from that block.
 #[derive(Debug)]
 pub struct EntryReader<'a> {
-    unpacker: Unpacker<'a>,
+    block_reader: BlockReader<'a>,
     /// The index of the last entry read. Initially the file's base index.
     index: Index,
     /// The unread bytes of the current block.
@@ -115,9 +120,9 @@ impl<'a> EntryReader<'a> {
     /// # Errors
     /// [`BackupError`]. A full backup is rejected with [`BackupError::Foreign`].
     pub fn new(input: impl Read + 'a) -> Result<Self, BackupError> {
-        match Unpacker::open_any_kind(input)? {
-            (unpacker, Kind::EntriesAfter(index)) => {
-                Ok(Self { unpacker, index, block: Bytes::new() })
+        match BlockReader::open_any_kind(input)? {
+            (block_reader, Kind::EntriesAfter(index)) => {
+                Ok(Self { block_reader, index, block: Bytes::new() })
             }
             (_, Kind::State | Kind::WithShards | Kind::WithNamespaces | Kind::WithCensus) => {
                 Err(BackupError::Foreign)
@@ -127,7 +132,7 @@ impl<'a> EntryReader<'a> {
 
     /// Returns the file header, whose index, term and timestamp describe the file's last entry.
     pub fn header(&self) -> Header {
-        self.unpacker.header()
+        self.block_reader.header()
     }
 
     /// The index of the next entry.
@@ -147,7 +152,7 @@ impl<'a> EntryReader<'a> {
                 return Ok(taken.into());
             }
             self.block =
-                self.unpacker.block()?.ok_or_else(|| damage("entries are missing"))?.into();
+                self.block_reader.block()?.ok_or_else(|| damage("entries are missing"))?.into();
         }
     }
 
@@ -178,7 +183,7 @@ impl<'a> EntryReader<'a> {
     pub fn finish(mut self) -> Result<u64, BackupError> {
         while self.entry()?.is_some() {}
         let digest = self.take(DIGEST_BYTES)?.get_u64_le();
-        if !self.block.is_empty() || self.unpacker.block()?.is_some() {
+        if !self.block.is_empty() || self.block_reader.block()?.is_some() {
             return Err(damage("the file contains more entries than its header declares"));
         }
         Ok(digest)
@@ -226,7 +231,7 @@ mod tests {
         let file = written(&entries(&[0, 2]), 6);
         assert_eq!(file[20..28], [2, 7, 1, 6, 2, 9, 4, 0]);
         let mut input = file.as_slice();
-        let raw = Unpacker::open_any_kind(&mut input).unwrap().0.block().unwrap().unwrap();
+        let raw = BlockReader::open_any_kind(&mut input).unwrap().0.block().unwrap().unwrap();
         let term = 2_u64.to_le_bytes();
         let digest = 0xd1_u64.to_le_bytes();
         assert_eq!(raw, [&term[..], &[0; 5], &term, &[1, 2, 0, 0, 0, 0, 1], &digest].concat());

@@ -4,11 +4,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_api::backup::Export;
+use quorate_api::backup::ExportOptions;
 use quorate_api::{Backup, Consistency, Error};
 use quorate_keyspace::{RdbError, RdbFile};
 
-use super::parts::Holding;
+use super::parts::OwnedKeys;
 use super::stream::{ChunkSource, StreamError, barrier, stream};
 use crate::node::Node;
 
@@ -70,7 +70,7 @@ impl ChunkSource for ExportStream {
 /// Starts an export when the state is as recent as `consistency` requires.
 pub(crate) async fn export(
     node: Node,
-    export: Export,
+    export: ExportOptions,
     consistency: Consistency,
 ) -> Result<Backup, Error> {
     barrier(&node, consistency).await?;
@@ -85,9 +85,9 @@ impl Node {
     /// The read barrier failed, this member has no state yet, or too many exports are running.
     pub async fn export_part(
         &self,
-        export: Export,
+        export: ExportOptions,
         consistency: Consistency,
-    ) -> Result<(Holding, Backup), Error> {
+    ) -> Result<(OwnedKeys, Backup), Error> {
         barrier(self, consistency).await?;
         let (holding, file) = (self.holding()?, begin(self.clone(), export)?);
         Ok((holding, once_commit_is_durable(self, file).await))
@@ -106,7 +106,7 @@ async fn once_commit_is_durable(node: &Node, file: Backup) -> Backup {
     file
 }
 
-fn begin(node: Node, export: Export) -> Result<Backup, Error> {
+fn begin(node: Node, export: ExportOptions) -> Result<Backup, Error> {
     let (index, source) = {
         let driver = node.driver.borrow();
         let running = Arc::strong_count(&driver.exports) - 1;

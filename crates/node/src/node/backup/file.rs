@@ -210,14 +210,14 @@ fn checksum(number: u64, bytes: &[u8]) -> u32 {
 }
 
 /// Compresses a byte stream into the checksummed blocks of a backup file.
-pub(super) struct Packer {
+pub(super) struct BlockWriter {
     blocks: u64,
     raw_bytes: u64,
     hash: Xxh3,
     zstd: zstd::bulk::Compressor<'static>,
 }
 
-impl Packer {
+impl BlockWriter {
     /// Returns a packer and the encoded header, with which the file begins.
     pub(super) fn new(header: &Header, kind: Kind) -> io::Result<(Self, Vec<u8>)> {
         let level = if kind == Kind::State { LEVEL } else { ARCHIVE_LEVEL };
@@ -252,8 +252,8 @@ impl Packer {
 }
 
 /// Reads a backup file sequentially and verifies all checksums. In a sharded backup, it starts with
-/// the root group's part, and [`Unpacker::next_shard`] advances to the next part.
-pub struct Unpacker<'a> {
+/// the root group's part, and [`BlockReader::next_shard`] advances to the next part.
+pub struct BlockReader<'a> {
     input: Box<dyn Read + 'a>,
     contents: Contents,
     part: PartState,
@@ -273,29 +273,29 @@ struct PartState {
     has_ended: bool,
 }
 
-impl std::fmt::Debug for Unpacker<'_> {
+impl std::fmt::Debug for BlockReader<'_> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Unpacker").field("header", &self.part.header).finish_non_exhaustive()
     }
 }
 
-impl<'a> Unpacker<'a> {
+impl<'a> BlockReader<'a> {
     /// Reads the header of a backup.
     ///
     /// # Errors
     /// [`BackupError`].
     pub fn new(input: impl Read + 'a) -> Result<Self, BackupError> {
         match Self::open_any_kind(input)? {
-            (unpacker, Kind::State) => Ok(unpacker),
-            (mut unpacker, Kind::WithShards | Kind::WithNamespaces | Kind::WithCensus) => {
-                unpacker.begin_part(ShardId::ROOT).map(|()| unpacker)
+            (block_reader, Kind::State) => Ok(block_reader),
+            (mut block_reader, Kind::WithShards | Kind::WithNamespaces | Kind::WithCensus) => {
+                block_reader.begin_part(ShardId::ROOT).map(|()| block_reader)
             }
             (_, Kind::EntriesAfter(_)) => Err(BackupError::Entries),
         }
     }
 
     pub(super) fn open_any_kind(input: impl Read + 'a) -> Result<(Self, Kind), BackupError> {
-        let mut unpacker = Self {
+        let mut block_reader = Self {
             input: Box::new(input),
             contents: Contents::default(),
             part: PartState::default(),
@@ -303,10 +303,10 @@ impl<'a> Unpacker<'a> {
             file_bytes: 0,
             zstd: zstd::bulk::Decompressor::new()?,
         };
-        let (contents, kind) = unpacker.read_header()?;
-        unpacker.part.header = contents.header;
-        unpacker.contents = contents;
-        Ok((unpacker, kind))
+        let (contents, kind) = block_reader.read_header()?;
+        block_reader.part.header = contents.header;
+        block_reader.contents = contents;
+        Ok((block_reader, kind))
     }
 
     fn read_header(&mut self) -> Result<(Contents, Kind), BackupError> {

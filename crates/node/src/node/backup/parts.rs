@@ -22,7 +22,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use quorate_api::backup::archive::Point;
+use quorate_api::backup::archive::RecoveryPoint;
 use quorate_api::limits::{DATABASES, SHARDS_MAX};
 use quorate_api::shards::{ShardId, ShardMap, Slots};
 use quorate_api::slot::SLOTS;
@@ -30,7 +30,7 @@ use quorate_api::{Consistency, Error};
 use quorate_consensus::codec::{DecodeError, WireReader as Decoder, put_bytes, put_varint};
 use quorate_consensus::peers::ClusterId;
 use quorate_keyspace::Keyspace;
-use quorate_keyspace::snapshot::DatabaseCensus;
+use quorate_keyspace::snapshot::DatabaseCounts;
 use tokio::sync::mpsc;
 
 use super::file::{Header, Kind};
@@ -45,7 +45,7 @@ pub const CENSUS_FORMAT: u64 = 6;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Part {
     /// The index and timestamp of the shard's last log entry included in the backup.
-    pub state: Point,
+    pub state: RecoveryPoint,
     /// The number of keys in the shard, summed over all databases.
     pub keys: u64,
 }
@@ -53,7 +53,7 @@ pub struct Part {
 impl Part {
     /// Summarizes the current state of a shard's keyspace.
     pub fn of(keyspace: &Keyspace) -> Self {
-        let state = Point { index: keyspace.applied(), at_ms: keyspace.timestamp_ms() };
+        let state = RecoveryPoint { index: keyspace.applied(), at_ms: keyspace.timestamp_ms() };
         Self { state, keys: keyspace.databases().iter().map(|row| row.keys).sum() }
     }
 }
@@ -71,7 +71,7 @@ pub struct Contents {
     /// differ, because the groups are not frozen at the same instant.
     pub map: ShardMap,
     /// The databases of each shard, starting with shard 1. Empty if the header has no census.
-    pub census: Vec<Vec<DatabaseCensus>>,
+    pub census: Vec<Vec<DatabaseCounts>>,
 }
 
 impl Contents {
@@ -81,10 +81,11 @@ impl Contents {
     }
 
     /// Returns the cluster ID and the last included log entry of each group, root group first.
-    pub fn groups(&self) -> impl Iterator<Item = (ClusterId, Point)> {
+    pub fn groups(&self) -> impl Iterator<Item = (ClusterId, RecoveryPoint)> {
         let Header { cluster, index, timestamp_ms, .. } = self.header;
         let states = self.shards.iter().map(|part| part.state);
-        let states = [Point { index: index.0, at_ms: timestamp_ms }].into_iter().chain(states);
+        let states =
+            [RecoveryPoint { index: index.0, at_ms: timestamp_ms }].into_iter().chain(states);
         states
             .zip(0..)
             .map(move |(state, shard)| (cluster_of_shard(cluster, ShardId(shard)), state))
@@ -92,7 +93,7 @@ impl Contents {
 
     /// Returns true if `header` matches the cluster ID and log position listed for `shard`.
     pub(super) fn matches_part(&self, shard: ShardId, header: &Header) -> bool {
-        let state = Point { index: header.index.0, at_ms: header.timestamp_ms };
+        let state = RecoveryPoint { index: header.index.0, at_ms: header.timestamp_ms };
         self.groups().nth(shard.0.into()) == Some((header.cluster, state))
     }
 
@@ -130,7 +131,7 @@ impl Contents {
     ) -> Result<(), DecodeError> {
         self.versioned_keys = from.varint()?;
         for _ in 0..from.count(3)? {
-            let state = Point { index: from.varint()?, at_ms: from.varint()? };
+            let state = RecoveryPoint { index: from.varint()?, at_ms: from.varint()? };
             self.shards.push(Part { state, keys: from.varint()? });
         }
         if !(1..=SHARDS_MAX).contains(&self.shards.len()) {
@@ -148,7 +149,7 @@ impl Contents {
 }
 
 /// Appends the physical ID and the key count of each database of one shard.
-pub fn put_census(out: &mut Vec<u8>, databases: &[DatabaseCensus]) {
+pub fn put_census(out: &mut Vec<u8>, databases: &[DatabaseCounts]) {
     assert_eq!(databases.len(), usize::from(DATABASES), "a census covers every database");
     for database in databases {
         put_varint(out, database.physical.into());
@@ -160,11 +161,11 @@ pub fn put_census(out: &mut Vec<u8>, databases: &[DatabaseCensus]) {
 ///
 /// # Errors
 /// The bytes are malformed or end early.
-pub fn read_census(from: &mut Decoder) -> Result<Vec<DatabaseCensus>, DecodeError> {
+pub fn read_census(from: &mut Decoder) -> Result<Vec<DatabaseCounts>, DecodeError> {
     let mut databases = Vec::new();
     for _ in 0..DATABASES {
         let physical = u32::try_from(from.varint()?).map_err(|_| DecodeError::Range)?;
-        databases.push(DatabaseCensus { physical, keys: from.varint()? });
+        databases.push(DatabaseCounts { physical, keys: from.varint()? });
     }
     Ok(databases)
 }
@@ -222,7 +223,7 @@ fn read_namespaces(from: &mut Decoder, shards: usize) -> Result<ShardMap, Decode
 
 /// Identifies the keys that a group owned when its state was frozen for a backup or export.
 #[derive(Clone, Debug)]
-pub struct Holding {
+pub struct OwnedKeys {
     /// The number of slots that the group owns. A group can only lose slots, so the count
     /// identifies the set.
     pub slots: usize,
@@ -236,30 +237,30 @@ pub struct Holding {
 /// A frozen view of one group's state, ready to be streamed into a backup file. Dropping this value
 /// releases the view.
 #[derive(Debug)]
-pub struct Frozen {
+pub struct FrozenPart {
     /// The header of this group's part of the backup file.
     pub header: Header,
     /// This group's summary for the backup's table of contents.
     pub part: Part,
     /// The group's databases, for [`Contents::census`].
-    pub census: Vec<DatabaseCensus>,
+    pub census: Vec<DatabaseCounts>,
     /// The number of versioned (etcd) keys in the group.
     pub versioned_keys: u64,
     /// The hash slots whose Redis keys the frozen state contains.
-    pub holding: Holding,
+    pub holding: OwnedKeys,
     /// The bytes of this group's part of the backup file, in chunks. Some chunks are empty.
     pub pieces: mpsc::Receiver<Result<Bytes, Error>>,
 }
 
 impl Node {
-    pub(super) fn holding(&self) -> Result<Holding, Error> {
+    pub(super) fn holding(&self) -> Result<OwnedKeys, Error> {
         let replica = &self.driver.borrow().replica;
         if !replica.has_state() {
             return Err(Error::not_applied("this node has not received its copy of the data yet"));
         }
         let map = replica.catalog().shard_map().cloned().unwrap_or_default();
         let version = replica.catalog().ownership().map_or(0, |owner| owner.version);
-        Ok(Holding { slots: replica.catalog().slots().count(), version, map })
+        Ok(OwnedKeys { slots: replica.catalog().slots().count(), version, map })
     }
 
     /// Freezes this group's state for a backup, once the state is as recent as `consistency`
@@ -267,7 +268,11 @@ impl Node {
     ///
     /// # Errors
     /// The read barrier failed, or this member has no usable state yet.
-    pub async fn freeze(&self, consistency: Consistency, reader: Reader) -> Result<Frozen, Error> {
+    pub async fn freeze(
+        &self,
+        consistency: Consistency,
+        reader: Reader,
+    ) -> Result<FrozenPart, Error> {
         barrier(self, consistency).await?;
         let holding = self.holding()?;
         // Sending one part does not complete the client's backup. `Reader::Schedule` prevents the
@@ -286,7 +291,7 @@ impl Node {
         let part = Part::of(keyspace);
         let versioned_keys = keyspace.versioned().keys;
         let census = keyspace.database_census();
-        Ok(Frozen { header, part, census, versioned_keys, holding, pieces })
+        Ok(FrozenPart { header, part, census, versioned_keys, holding, pieces })
     }
 
     /// Records on the root group's member that `reader` has received all parts of a backup.

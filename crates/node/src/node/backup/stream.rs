@@ -16,7 +16,7 @@ use quorate_keyspace::snapshot::Export;
 use quorate_replica::{FatalError, Replica};
 use tokio::sync::{mpsc, oneshot};
 
-use super::file::{BLOCK_BYTES, Header, Kind, Packer};
+use super::file::{BLOCK_BYTES, BlockWriter, Header, Kind};
 use crate::context::config::GROUP;
 use crate::context::internal_session::passed;
 use crate::driver::Driver;
@@ -85,7 +85,7 @@ impl Reader {
 pub(super) struct BackupStream {
     reader: Reader,
     export: Export,
-    packer: Packer,
+    block_writer: BlockWriter,
     /// Bytes that have been serialized from the view but not yet compressed.
     raw: Vec<u8>,
     exported: bool,
@@ -95,10 +95,10 @@ pub(super) struct BackupStream {
 impl BackupStream {
     /// Returns a stream for a backup of `view`, and the encoded header as the first chunk.
     fn new(header: &Header, view: Box<dyn View>, reader: Reader) -> io::Result<(Self, Bytes)> {
-        let (packer, first_chunk) = Packer::new(header, Kind::State)?;
+        let (block_writer, first_chunk) = BlockWriter::new(header, Kind::State)?;
         let export = Export::new(view);
         let source =
-            Self { reader, export, packer, raw: Vec::new(), exported: false, ended: false };
+            Self { reader, export, block_writer, raw: Vec::new(), exported: false, ended: false };
         Ok((source, first_chunk.into()))
     }
 }
@@ -143,10 +143,10 @@ impl ChunkSource for BackupStream {
         let rest = self.raw.split_off(self.raw.len().min(BLOCK_BYTES));
         let raw = std::mem::replace(&mut self.raw, rest);
         if !raw.is_empty() {
-            self.packer.block(&raw, &mut chunk)?;
+            self.block_writer.block(&raw, &mut chunk)?;
         }
         if self.exported && self.raw.is_empty() {
-            self.packer.end(&mut chunk);
+            self.block_writer.end(&mut chunk);
             self.ended = true;
         }
         Ok(Some(chunk.into()))

@@ -99,7 +99,7 @@ fn initial_members_of_mixed_versions_start_with_the_newest_common_format() {
 
 /// One state of the model: the state of every node, and each node's latest probe results.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
-struct World {
+struct ModelState {
     /// For each node: (data directory ID, pledged cluster ID, actual cluster ID).
     nodes: Vec<(u64, u64, u64)>,
     /// `views[a][b]` is the state of node `b` when node `a` last probed it.
@@ -112,7 +112,7 @@ struct World {
 
 const NODES: usize = 3;
 
-impl World {
+impl ModelState {
     fn new() -> Self {
         let nodes = (1..=NODES as u64).map(|instance| (instance, 0, 0)).collect();
         Self { nodes, views: vec![vec![None; NODES]; NODES], lost: 0, started: BTreeSet::new() }
@@ -170,9 +170,9 @@ impl World {
 }
 
 /// Returns all model states that are reachable with at most `losses` disk losses.
-fn explore(losses: usize) -> BTreeSet<World> {
-    let mut known = BTreeSet::from([World::new()]);
-    let mut open = vec![World::new()];
+fn explore(losses: usize) -> BTreeSet<ModelState> {
+    let mut known = BTreeSet::from([ModelState::new()]);
+    let mut open = vec![ModelState::new()];
     while let Some(world) = open.pop() {
         for next in world.next(losses) {
             if known.insert(next.clone()) {

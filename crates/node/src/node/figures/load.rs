@@ -8,11 +8,11 @@ use std::time::Duration;
 use quorate_api::Figures;
 use quorate_api::buffers::Pool;
 use quorate_api::figures::{Kind, seconds};
-use quorate_api::load::{Ledger, UserLoad};
+use quorate_api::load::{LoadByUser, UserLoad};
 
-type Read = fn(&UserLoad) -> String;
+type Getter = fn(&UserLoad) -> String;
 
-const LOAD_METRICS: [(&str, Kind, &str, Read); 5] = [
+const LOAD_METRICS: [(&str, Kind, &str, Getter); 5] = [
     (
         "user_write_cost_total",
         Kind::Counter,
@@ -48,7 +48,7 @@ const LOAD_METRICS: [(&str, Kind, &str, Read); 5] = [
 ];
 
 /// Adds the metrics. `now` is a reading of the node's monotonic clock.
-pub(super) fn describe(ledger: &Ledger, pool: &Pool, now: Duration, figures: &mut Figures) {
+pub(super) fn describe(ledger: &LoadByUser, pool: &Pool, now: Duration, figures: &mut Figures) {
     figures.gauge(
         "buffer_pool_used_bytes",
         "Memory for requests and replies, excluding connections that buffer at most 64 KiB.",
@@ -115,7 +115,7 @@ mod tests {
 
     #[test]
     fn old_load_counts_only_in_the_totals() {
-        let (ledger, mut figures) = (Ledger::default(), Figures::default());
+        let (ledger, mut figures) = (LoadByUser::default(), Figures::default());
         let load = Load { cost: 7, waited: Duration::from_millis(250), evictions: 3 };
         let now = Duration::from_secs(10);
         ledger.record(&"shop".into(), load, Duration::ZERO);

@@ -1,6 +1,6 @@
 //! Removes a member from its shard while the node continues to run.
 
-use quorate_api::{AdminReply, AdminRequest, Api as _, Caution};
+use quorate_api::{AdminReply, AdminRequest, Api as _, QuorumCheck};
 
 use crate::driver::Driver;
 use crate::node::Node;
@@ -33,7 +33,7 @@ impl Node {
                 .then(|| (local.identity.name.clone(), local.config.seeds.clone()))
         });
         let Some((member, seeds)) = leaving else { return };
-        let request = AdminRequest::Leave { member, caution: Caution::KeepMajority };
+        let request = AdminRequest::Leave { member, quorum_check: QuorumCheck::KeepMajority };
         if self.administer(request).await == Ok(AdminReply::Done) {
             return;
         }

@@ -10,7 +10,7 @@ use quorate_engine::EngineError;
 use quorate_replica::NodeUsageCounters;
 use tokio::sync::oneshot;
 
-use crate::cluster::health::machines::Obstacles;
+use crate::cluster::health::machines::SplitBlockers;
 use crate::cluster::requests::layout::{lack_of_format, lack_of_namespaces, lack_of_quotas};
 use crate::driver::Driver;
 use crate::node::Node;
@@ -39,7 +39,7 @@ impl Node {
 
     /// Returns the conditions reported by members that prevent the cluster's first split. Call this
     /// on the leader, which receives reports from all members.
-    pub fn obstacles_to_shards(&self) -> Obstacles {
+    pub fn obstacles_to_shards(&self) -> SplitBlockers {
         let Driver { local, replica, health, .. } = &*self.driver.borrow();
         health.gossip.machines.obstacles(local, replica)
     }

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use quorate_api::shards::ShardId;
-use quorate_consensus::ReplicaResourceShare;
+use quorate_consensus::ResourceShare;
 use quorate_consensus::peers::{ConnectionPurpose, NodeInfo, PeerAdmissionPolicy as _};
 use quorate_env::Stream;
 
@@ -23,7 +23,7 @@ pub use quorate_replica::failure;
 
 /// A remote node that has connected to send requests to one of this node's shard members.
 #[derive(Debug)]
-pub struct Visitor {
+pub struct RemoteRouter {
     /// The shard that the remote node wants to access.
     pub shard: ShardId,
     info: NodeInfo,
@@ -40,19 +40,19 @@ impl Node {
     }
 
     /// Serves a peer connection like [`Node::serve_peer`]. If the peer opened it to access a shard,
-    /// returns the connection with a [`Visitor`] that identifies the peer and the shard.
+    /// returns the connection with a [`RemoteRouter`] that identifies the peer and the shard.
     pub async fn serve_machine(
         &self,
         stream: Box<dyn Stream>,
-    ) -> Option<(Box<dyn Stream>, Option<Visitor>)> {
+    ) -> Option<(Box<dyn Stream>, Option<RemoteRouter>)> {
         let (hello, stream) = self.peers.serve(stream).await?;
         let ConnectionPurpose::Shard(shard) = hello.purpose else { return Some((stream, None)) };
-        Some((stream, Some(Visitor { shard: ShardId(shard), info: hello.info })))
+        Some((stream, Some(RemoteRouter { shard: ShardId(shard), info: hello.info })))
     }
 
     /// Waits until the connection from the remote node `visitor` should be closed: that node has
     /// either restarted, or has left the cluster and had time to finish its clients' commands.
-    pub async fn turns_away(&self, visitor: &Visitor) {
+    pub async fn turns_away(&self, visitor: &RemoteRouter) {
         let admission = PeerAdmission(std::rc::Rc::downgrade(&self.driver));
         let mut changes = self.topology_changes();
         while admission.listens_to(&visitor.info) && changes.changed().await.is_ok() {}
@@ -84,7 +84,7 @@ impl Node {
     }
 
     /// Returns this member's share of the resource limits of the process.
-    pub fn share(&self) -> ReplicaResourceShare {
+    pub fn share(&self) -> ResourceShare {
         self.driver.borrow().local.config.share
     }
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use quorate_api::growth::SplitProgress;
-use quorate_api::placement::MachineLoad;
+use quorate_api::placement::ReportedLoad;
 use quorate_api::shards::ShardId;
 use quorate_consensus::peers::LinkKind;
 
@@ -23,14 +23,14 @@ impl Node {
     /// and the free disk space. `progress` is set if this node leads a group that is being split.
     pub fn report(
         &self,
-        load: MachineLoad,
+        load: ReportedLoad,
         shards: BTreeMap<ShardId, Row>,
         progress: Option<SplitProgress>,
     ) {
         let driver = &mut *self.driver.borrow_mut();
         let max_memory_bytes = driver.replica.own_memory_limit();
         let with_limits =
-            |free_disk_bytes| MachineLoad { max_memory_bytes, free_disk_bytes, ..load };
+            |free_disk_bytes| ReportedLoad { max_memory_bytes, free_disk_bytes, ..load };
         let own_load = driver.volume.reported_free_bytes().map(with_limits);
         let loads = own_load.into_iter().map(|load| (load.name.clone(), load)).collect();
         driver.report_status(Table { loads, shards, progress, ..Table::default() });

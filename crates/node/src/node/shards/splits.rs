@@ -12,7 +12,7 @@ use quorate_api::shards::{ShardId, Split};
 use quorate_consensus::{ConfigurationChange, Group, MemberChange};
 use quorate_replica::Replica;
 use quorate_replica::members::ConfChangeMetadata;
-use quorate_replica::shards::{Layout, RequestedSplitOutcome};
+use quorate_replica::shards::{Layout, SplitDecision};
 use quorate_replica::split::{LatestShardSplit, ShardSplitPhase, SplitConfChange};
 use tokio::sync::oneshot;
 
@@ -198,18 +198,15 @@ fn next_step(
         _ => (None, None),
     };
     let step = match (stage, wish) {
-        (Some(ShardSplitPhase::Joining), Some(RequestedSplitOutcome::GoOn)) => {
+        (Some(ShardSplitPhase::Joining), Some(SplitDecision::GoOn)) => {
             split_if_ready(replica, &record?.plan, now_ms)?
         }
-        (
-            Some(ShardSplitPhase::Joining),
-            Some(RequestedSplitOutcome::Cancel | RequestedSplitOutcome::Adopt),
-        ) => SplitConfChange::Cancel,
+        (Some(ShardSplitPhase::Joining), Some(SplitDecision::Cancel | SplitDecision::Adopt)) => {
+            SplitConfChange::Cancel
+        }
         // After a restore, this group can have an open split that the root group does not know.
         (Some(ShardSplitPhase::Joining), None) if newer_plan.is_some() => SplitConfChange::Cancel,
-        (Some(ShardSplitPhase::Made { .. }), Some(RequestedSplitOutcome::Adopt)) => {
-            SplitConfChange::Adopt
-        }
+        (Some(ShardSplitPhase::Made { .. }), Some(SplitDecision::Adopt)) => SplitConfChange::Adopt,
         (Some(ShardSplitPhase::Made { .. }), _) if layout.made_by.contains(&number) => {
             SplitConfChange::End
         }

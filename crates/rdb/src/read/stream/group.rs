@@ -16,14 +16,14 @@ use std::io::BufRead;
 use super::id;
 use crate::error::Cause;
 use crate::format::{form, known};
-use crate::piece::{Consumer, Counters, Fill, Group, Id, Pending};
+use crate::piece::{Consumer, Group, Id, PendingEntry, PieceSize, StreamMeta};
 use crate::read::input::Input;
 
 /// The groups that are being read.
 #[derive(Debug)]
 pub(super) struct Groups {
     form: u8,
-    counters: Counters,
+    counters: StreamMeta,
     /// The ID of the stream's first entry.
     first: Option<Id>,
     left: u64,
@@ -36,7 +36,7 @@ struct CurrentGroup {
     /// The group's metadata, without its consumers.
     group: Group,
     /// The pending entries in ID order, each with a flag that is true once its consumer was read.
-    pending: Vec<(Pending, bool)>,
+    pending: Vec<(PendingEntry, bool)>,
     consumers_left: u64,
     /// True if the list of entries released by XNACK has yet to be read.
     has_released: bool,
@@ -47,7 +47,7 @@ struct CurrentGroup {
 impl Groups {
     pub(super) fn begin(
         form: u8,
-        counters: Counters,
+        counters: StreamMeta,
         first: Option<Id>,
         input: &mut Input<impl BufRead>,
     ) -> Result<Self, Cause> {
@@ -71,7 +71,7 @@ impl Groups {
             open.group.name.clear();
             open.consumer.iter_mut().for_each(|(consumer, _)| consumer.name.clear());
         }
-        let (mut group, mut fill) = (open.group.clone(), Fill::default());
+        let (mut group, mut fill) = (open.group.clone(), PieceSize::default());
         while let Some((consumer, mut left)) = open.next_consumer(self.form, input)? {
             let mut part = consumer.clone();
             fill.add(part.name.len());
@@ -103,8 +103,10 @@ impl Groups {
         let mut pending = Vec::new();
         for _ in 0..input.number()? {
             let id = Id::from_bytes(input.array()?);
-            pending
-                .push((Pending { id, delivered_ms: input.u64()?, count: input.number()? }, false));
+            pending.push((
+                PendingEntry { id, delivered_ms: input.u64()?, count: input.number()? },
+                false,
+            ));
         }
         pending.sort_unstable_by_key(|(pending, _)| pending.id);
         Ok(CurrentGroup {
@@ -149,7 +151,7 @@ impl CurrentGroup {
     }
 
     /// Reads the ID of a pending entry, which must have no other owner.
-    fn claim(&mut self, input: &mut Input<impl BufRead>) -> Result<Option<Pending>, Cause> {
+    fn claim(&mut self, input: &mut Input<impl BufRead>) -> Result<Option<PendingEntry>, Cause> {
         let id = Id::from_bytes(input.array()?);
         let at = self.pending.binary_search_by_key(&id, |(pending, _)| pending.id);
         if let Some((pending, is_owned @ false)) = at.ok().and_then(|at| self.pending.get_mut(at)) {

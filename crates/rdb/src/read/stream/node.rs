@@ -10,7 +10,7 @@ use quorate_api::limits::ARGS_MAX;
 
 use crate::error::Cause;
 use crate::piece::{Entry, Id};
-use crate::read::pack::{Pack, Packing};
+use crate::read::pack::{Encoding, Pack};
 
 const DELETED: i64 = 1;
 const SAME_FIELDS: i64 = 2;
@@ -31,7 +31,7 @@ pub(super) struct Node {
 impl Node {
     pub(super) fn new(id: &[u8], pack: Vec<u8>) -> Result<Self, Cause> {
         let id = Id::from_bytes(id.try_into().map_err(|_| DAMAGED)?);
-        let mut pack = Pack::new(Packing::Listpack, pack)?;
+        let mut pack = Pack::new(Encoding::Listpack, pack)?;
         let (left, _deleted) = (pack.number()?, pack.number()?);
         let names = (0..fields(&mut pack)?).map(|_| pack.text()).collect::<Result<_, _>>()?;
         pack.number()?;

@@ -6,14 +6,14 @@ use std::time::Duration;
 use std::vec::IntoIter;
 
 use quorate_api::Message;
-use quorate_consensus::planted::{self, Planted};
+use quorate_consensus::planted::{self, PlantedBug};
 use quorate_consensus::{CommittedEntry, Index, NodeId};
 use quorate_env::Mono;
 use quorate_keyspace::Flush;
 
 use crate::commands::write::batch::{LocalWriteBatch, PendingWrites};
-use crate::commands::write::in_flight::{Evidence, Forwarded};
-use crate::context::effects::AppliedFlushOrSwap;
+use crate::commands::write::in_flight::{ForwardedBatch, LossProof};
+use crate::context::effects::AppliedFlush;
 use crate::context::session::ReplyHandle;
 use crate::state::machine::ReplyDestination;
 
@@ -34,7 +34,7 @@ pub(crate) struct ReplyRecipients {
     /// were lost, and will never be applied.
     pub(crate) overtaken: Vec<LocalWriteBatch>,
     /// The database flushes (FLUSHDB, FLUSHALL) in the entry, each with the client that sent it.
-    pub(crate) flushes: Vec<AppliedFlushOrSwap>,
+    pub(crate) flushes: Vec<AppliedFlush>,
     /// The revisions written by sessions that tag their writes, each with its session's tag.
     pub(crate) authors: Vec<(Range<u64>, u64)>,
     /// The number of writes in the entry that came from the leader's own clients.
@@ -52,7 +52,7 @@ impl ReplyRecipients {
             own,
             messages: ours.messages,
             answered: Some((ours.answers, ours.since)),
-            proposer: ours.batch.waiters.into_iter(),
+            proposer: ours.batch.reply_handles.into_iter(),
             ..Self::default()
         }
     }
@@ -74,34 +74,34 @@ impl ReplyRecipients {
         let sent = writes.in_flight.take_applied(forward, count, now);
         if let Some(applied) = &sent {
             let mut lost =
-                writes.in_flight.reclaim(Evidence::LaterWrite { number: forward }).forwarded;
-            if planted::is(Planted::RestOfBatchLost)
-                || planted::is(Planted::DeposedLeaderForwardsFirst)
+                writes.in_flight.reclaim(LossProof::LaterWrite { number: forward }).forwarded;
+            if planted::is(PlantedBug::RestOfBatchLost)
+                || planted::is(PlantedBug::DeposedLeaderForwardsFirst)
             {
-                let is_rest = planted::is(Planted::RestOfBatchLost);
-                let is_lost = |other: &Forwarded| match other.batch.since.cmp(&applied.batch.since)
-                {
-                    Ordering::Less => true,
-                    Ordering::Equal => is_rest,
-                    Ordering::Greater => false,
-                };
+                let is_rest = planted::is(PlantedBug::RestOfBatchLost);
+                let is_lost =
+                    |other: &ForwardedBatch| match other.batch.since.cmp(&applied.batch.since) {
+                        Ordering::Less => true,
+                        Ordering::Equal => is_rest,
+                        Ordering::Greater => false,
+                    };
                 lost.extend(writes.in_flight.take_unproven(is_lost).forwarded);
             }
             self.overtaken.extend(lost.into_iter().map(|sent| sent.batch));
         }
-        self.answered = sent.as_ref().map(|sent| (sent.batch.waiters.len(), sent.since));
-        self.forward = sent.map(|sent| sent.batch.waiters).unwrap_or_default().into_iter();
+        self.answered = sent.as_ref().map(|sent| (sent.batch.reply_handles.len(), sent.since));
+        self.forward = sent.map(|sent| sent.batch.reply_handles).unwrap_or_default().into_iter();
     }
 
     /// Removes and returns the client that receives the next reply for `owner`.
     pub(crate) fn next(&mut self, owner: ReplyDestination) -> Option<ReplyHandle> {
-        let waiter = self.waiters(owner)?.next();
+        let reply_handle = self.reply_handles(owner)?.next();
         if owner == ReplyDestination::Proposer
-            && !waiter.as_ref().is_some_and(ReplyHandle::is_placed)
+            && !reply_handle.as_ref().is_some_and(ReplyHandle::is_placed)
         {
             self.direct_writes += 1;
         }
-        waiter
+        reply_handle
     }
 
     /// Records the database `flushes` of the request whose reply goes to `owner` next.
@@ -113,7 +113,7 @@ impl ReplyRecipients {
         flushes: Vec<Flush>,
     ) {
         let sender = self.peek(owner).and_then(ReplyHandle::sender);
-        let flushed = |flush| AppliedFlushOrSwap { index, flush, sender: sender.clone() };
+        let flushed = |flush| AppliedFlush { index, flush, sender: sender.clone() };
         self.flushes.extend(flushes.into_iter().map(flushed));
     }
 
@@ -125,18 +125,18 @@ impl ReplyRecipients {
 
     /// Records the execution time of the request whose reply goes to `owner` next.
     pub(crate) fn note_time(&mut self, owner: ReplyDestination, took: Duration) {
-        if let Some(waiter) = self.peek(owner) {
-            waiter.executed(took);
+        if let Some(reply_handle) = self.peek(owner) {
+            reply_handle.executed(took);
         }
     }
 
     /// The client that `next` would return, without removing it.
     pub(crate) fn peek(&mut self, owner: ReplyDestination) -> Option<&ReplyHandle> {
-        self.waiters(owner)?.as_slice().first()
+        self.reply_handles(owner)?.as_slice().first()
     }
 
     #[inline]
-    fn waiters(&mut self, owner: ReplyDestination) -> Option<&mut IntoIter<ReplyHandle>> {
+    fn reply_handles(&mut self, owner: ReplyDestination) -> Option<&mut IntoIter<ReplyHandle>> {
         match owner {
             ReplyDestination::Proposer => Some(&mut self.proposer),
             ReplyDestination::Origin { node, .. } if node == self.own => Some(&mut self.forward),

@@ -23,7 +23,7 @@ use crate::commands::jobs::CommandJob;
 use crate::commands::write::batch::PendingWrites;
 use crate::context::local::ReplicaContext;
 use crate::context::session::{Stopwatch, bytes_of};
-use crate::state::placed::BatchInterleavedReads;
+use crate::state::placed::BatchReads;
 
 /// Moves the state machine to a worker thread to apply `entry`. `copy` serves reads meanwhile.
 pub(crate) fn apply_on_lane(
@@ -31,7 +31,7 @@ pub(crate) fn apply_on_lane(
     writes: &PendingWrites,
     copy: StateMachine,
     entry: CommittedEntry,
-    placed: Vec<BatchInterleavedReads>,
+    placed: Vec<BatchReads>,
 ) {
     tracing::debug!(index = entry.index.0, "a long entry");
     on.note_spent();

@@ -10,19 +10,19 @@ mod seen_keys;
 use quorate_api::command::{Family, Flags};
 use quorate_api::limits::DATABASES;
 use quorate_consensus::{CommittedEntry, EntryBody, Index};
-use quorate_engine::{Fetch, Prefetch};
-use quorate_keyspace::{Access, FetchedRecords, Keyspace, Moment, reads_elements};
+use quorate_engine::{FetchJob, Prefetch};
+use quorate_keyspace::{Access, EntryStamp, FetchedRecords, Keyspace, reads_elements};
 
 use self::seen_keys::SeenKeys;
 use crate::commands::apply::queue::ApplyQueue;
-use crate::commands::jobs::{CommandJob, KeyPrefetchReason};
+use crate::commands::jobs::{CommandJob, PrefetchReason};
 use crate::commands::write::batch::PendingWrites;
-use crate::commands::write::cleaning::ExpiryCleanupScheduler;
+use crate::commands::write::cleaning::CleanupScheduler;
 use crate::context::local::ReplicaContext;
-use crate::encoding::entry::{self, ExpiryCleanupLimits, Part, PartDecoder};
+use crate::encoding::entry::{self, CleanupLimits, Part, PartDecoder};
 use crate::state::carry;
 use crate::state::error::ApplyError;
-use crate::state::placed::BatchInterleavedReads;
+use crate::state::placed::BatchReads;
 
 /// The maximum number of records that one job fetches.
 const FETCHED_MAX: usize = 64;
@@ -37,7 +37,7 @@ pub(super) struct ReadSet {
     /// The records to prefetch. The list is valid until the databases are swapped or flushed.
     needs: Vec<Prefetch>,
     placement: [u32; DATABASES as usize],
-    housekeep: Option<ExpiryCleanupParams>,
+    housekeep: Option<CleanupParams>,
     /// The indexes in `needs` of the keys whose elements the entry may read.
     collections: Vec<usize>,
     /// The entry has commands on versioned (etcd) keys, which may read records not in `needs`.
@@ -94,9 +94,9 @@ impl ReadSet {
 
 /// The timestamp and the limits of one housekeeping round, which removes expired keys and garbage.
 #[derive(Clone, Copy)]
-struct ExpiryCleanupParams {
+struct CleanupParams {
     timestamp_ms: u64,
-    limits: ExpiryCleanupLimits,
+    limits: CleanupLimits,
 }
 
 /// Calls `access` for each data access of an entry and of the pipelined reads (`placed`) between
@@ -104,9 +104,9 @@ struct ExpiryCleanupParams {
 /// entry is applied.
 fn accesses_of(
     bytes: &[u8],
-    placed: &[BatchInterleavedReads],
+    placed: &[BatchReads],
     access: &mut dyn FnMut(Access<'_>),
-) -> Option<ExpiryCleanupParams> {
+) -> Option<CleanupParams> {
     for (_, placed) in placed {
         placed.wanted_keys(&mut |db, key| access(Access::Read { db, key }));
     }
@@ -138,7 +138,7 @@ fn accesses_of(
                 access(Access::Once { client: parts.client(client), sequence });
             }
             Part::Housekeep(limits) => {
-                housekeep = Some(ExpiryCleanupParams { timestamp_ms, limits });
+                housekeep = Some(CleanupParams { timestamp_ms, limits });
             }
             Part::Command(_) | Part::Attempt { .. } | Part::Tried { .. } | Part::Origin { .. } => {}
         }
@@ -175,7 +175,7 @@ impl ApplyQueue {
         on: &mut ReplicaContext,
         index: Index,
         bytes: &[u8],
-        placed: &[BatchInterleavedReads],
+        placed: &[BatchReads],
     ) {
         if on.keyspace().may_be_cold() {
             self.early.insert(index, fetch_for(on, index, bytes, placed));
@@ -187,7 +187,7 @@ impl ApplyQueue {
         &mut self,
         on: &mut ReplicaContext,
         writes: &PendingWrites,
-        cleanup: &mut ExpiryCleanupScheduler,
+        cleanup: &mut CleanupScheduler,
     ) -> bool {
         let Some(next) = self.entries.front_mut() else { return false };
         let Some(read_set) = next.read_set.as_mut().filter(|it| !it.unreadable) else {
@@ -205,13 +205,13 @@ impl ApplyQueue {
         on: &mut ReplicaContext,
         index: Index,
         fetched: FetchedRecords,
-        purpose: KeyPrefetchReason,
+        purpose: PrefetchReason,
     ) {
         let keyspace = on.machine.keyspace_mut();
         let first = self.entries.front().map_or(Index(0), |waiting| waiting.entry.index);
         let at = usize::try_from(index.0.wrapping_sub(first.0)).unwrap_or(usize::MAX);
         let waiting = self.entries.get_mut(at).and_then(|waiting| waiting.read_set.as_mut());
-        let is_next = purpose == KeyPrefetchReason::Now && at == 0 && waiting.is_some();
+        let is_next = purpose == PrefetchReason::Now && at == 0 && waiting.is_some();
         let Some(read_set) = waiting.or(self.early.get_mut(&index)) else {
             return keyspace.admit(fetched);
         };
@@ -234,7 +234,7 @@ fn fetch_for(
     on: &mut ReplicaContext,
     index: Index,
     bytes: &[u8],
-    placed: &[BatchInterleavedReads],
+    placed: &[BatchReads],
 ) -> ReadSet {
     let mut read_set = read_set_of(on.keyspace(), bytes, placed);
     let keyspace = on.machine.keyspace_mut();
@@ -243,14 +243,14 @@ fn fetch_for(
     read_set.fetching = fetches.len();
     for fetch in fetches {
         on.read_elsewhere(move || {
-            CommandJob::KeysRead(index, fetch.run().into(), KeyPrefetchReason::Later)
+            CommandJob::KeysRead(index, fetch.run().into(), PrefetchReason::Later)
         });
     }
     read_set
 }
 
 /// Returns a job that reads the keys of the entry `bytes` from disk, unless all are in memory.
-pub(crate) fn fetch_named(on: &mut ReplicaContext, bytes: &[u8]) -> Option<Fetch> {
+pub(crate) fn fetch_named(on: &mut ReplicaContext, bytes: &[u8]) -> Option<FetchJob> {
     on.keyspace().may_be_cold().then_some(())?;
     let needs = read_set_of(on.keyspace(), bytes, &[]).needs;
     on.machine.keyspace_mut().fetch(&needs)
@@ -258,7 +258,7 @@ pub(crate) fn fetch_named(on: &mut ReplicaContext, bytes: &[u8]) -> Option<Fetch
 
 /// Returns the records that the entry `bytes` reads, given where each database is currently stored.
 /// Swapping or flushing databases changes that.
-fn read_set_of(keyspace: &Keyspace, bytes: &[u8], placed: &[BatchInterleavedReads]) -> ReadSet {
+fn read_set_of(keyspace: &Keyspace, bytes: &[u8], placed: &[BatchReads]) -> ReadSet {
     let mut read_set = ReadSet { placement: keyspace.placement(), ..ReadSet::default() };
     // A very large or expensive entry is applied on a worker thread, which may block on the disk.
     // Collecting the entry's keys here would stall the event loop.
@@ -275,7 +275,7 @@ fn read_set_of(keyspace: &Keyspace, bytes: &[u8], placed: &[BatchInterleavedRead
 fn fetch_missing(
     on: &mut ReplicaContext,
     writes: &PendingWrites,
-    cleanup: &mut ExpiryCleanupScheduler,
+    cleanup: &mut CleanupScheduler,
     entry: &CommittedEntry,
     read_set: &mut ReadSet,
 ) -> bool {
@@ -290,7 +290,7 @@ fn fetch_missing(
     }
     if let Some(fetch) = on.machine.keyspace_mut().fetch(&read_set.needs) {
         on.read_elsewhere(move || {
-            CommandJob::KeysRead(index, fetch.run().into(), KeyPrefetchReason::Now)
+            CommandJob::KeysRead(index, fetch.run().into(), PrefetchReason::Now)
         });
         return false;
     }
@@ -304,20 +304,20 @@ fn fetch_missing(
         on.read_elsewhere(move || {
             // An error is ignored here: applying the entry meets it again, and reports it.
             let (_failure, fetched) = dry_run.run(|state| run_entry(state, &bytes));
-            CommandJob::KeysRead(index, fetched, KeyPrefetchReason::Now)
+            CommandJob::KeysRead(index, fetched, PrefetchReason::Now)
         });
         return false;
     }
-    let Some(ExpiryCleanupParams { timestamp_ms, limits }) = read_set.housekeep else {
+    let Some(CleanupParams { timestamp_ms, limits }) = read_set.housekeep else {
         return true;
     };
     cleanup.fetch(index, on.now());
     // A dry run on an earlier state would find other records, and save no waiting.
     let dry_run = on.keyspace().dry_run();
-    let ExpiryCleanupLimits { expire_max, clear_max, indexing } = limits;
+    let CleanupLimits { expire_max, clear_max, indexing } = limits;
     on.read_elsewhere(move || {
         let fetched = dry_run.housekeep(timestamp_ms, expire_max, clear_max, indexing);
-        CommandJob::KeysRead(index, fetched, KeyPrefetchReason::Now)
+        CommandJob::KeysRead(index, fetched, PrefetchReason::Now)
     });
     false
 }
@@ -327,7 +327,7 @@ fn fetch_missing(
 fn run_entry(keyspace: &mut Keyspace, entry: &[u8]) -> Result<(), ApplyError> {
     let (timestamp_ms, seed, mut parts) = PartDecoder::of_entry(entry, Vec::new())?;
     keyspace.limit_work();
-    keyspace.begin(Moment { index: keyspace.applied() + 1, timestamp_ms, seed });
+    keyspace.begin(EntryStamp { index: keyspace.applied() + 1, timestamp_ms, seed });
     while let Some(part) = parts.next()? {
         if let Part::Housekeep(limits) = part {
             keyspace.housekeep(limits.expire_max, limits.clear_max)?;

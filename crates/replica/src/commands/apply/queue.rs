@@ -11,12 +11,12 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-use quorate_consensus::{CommittedEntry, Index, ReplicaResourceShare};
+use quorate_consensus::{CommittedEntry, Index, ResourceShare};
 use quorate_env::Mono;
 
 use crate::commands::apply::prefetch::ReadSet;
 use crate::commands::write::batch::PendingWrites;
-use crate::commands::write::cleaning::ExpiryCleanupScheduler;
+use crate::commands::write::cleaning::CleanupScheduler;
 use crate::context::disk_state::{DiskState, ENGINE_STALLED_AFTER};
 use crate::context::local::ReplicaContext;
 use crate::state::machine::{ApplyOutput, ReplyDestination, bytes_of};
@@ -32,7 +32,7 @@ const STEP_BYTES: usize = 256 * 1024;
 const BYTES_FORCED: usize = 128 * 1024 * 1024;
 
 /// A committed entry that is not applied yet.
-pub(crate) struct EntryAwaitingApply {
+pub(crate) struct QueuedEntry {
     pub(crate) entry: CommittedEntry,
     /// The records to prefetch for the entry. `None` if the engine has all records in memory.
     pub(super) read_set: Option<ReadSet>,
@@ -42,7 +42,7 @@ pub(crate) struct EntryAwaitingApply {
 pub(crate) struct ApplyQueue {
     /// The entry that a worker thread is applying. It precedes all queued entries.
     pub(crate) on_lane: Option<CommittedEntry>,
-    pub(crate) entries: VecDeque<EntryAwaitingApply>,
+    pub(crate) entries: VecDeque<QueuedEntry>,
     pub(crate) bytes: usize,
     /// This replica's share of [`BYTES_MAX`].
     bytes_max: usize,
@@ -59,11 +59,11 @@ pub(crate) struct ApplyQueue {
 }
 
 impl ApplyQueue {
-    pub(crate) fn new(share: ReplicaResourceShare) -> Self {
+    pub(crate) fn new(share: ResourceShare) -> Self {
         Self { bytes_max: share.of(BYTES_MAX), ..Self::default() }
     }
 
-    pub(crate) fn keep_to(&mut self, share: ReplicaResourceShare) {
+    pub(crate) fn keep_to(&mut self, share: ResourceShare) {
         self.bytes_max = share.of(BYTES_MAX);
     }
 
@@ -114,7 +114,7 @@ impl ApplyQueue {
         );
         let read_set = self.prefetch(on, writes, &entry);
         self.bytes += bytes_of(&entry);
-        self.entries.push_back(EntryAwaitingApply { entry, read_set });
+        self.entries.push_back(QueuedEntry { entry, read_set });
         self.entries.len()
     }
 
@@ -124,7 +124,7 @@ impl ApplyQueue {
         &mut self,
         on: &mut ReplicaContext,
         writes: &PendingWrites,
-        cleanup: &mut ExpiryCleanupScheduler,
+        cleanup: &mut CleanupScheduler,
         step_bytes: usize,
     ) -> Option<CommittedEntry> {
         if self.is_empty() || self.is_busy() || on.effects.are_pausing() {
@@ -137,8 +137,7 @@ impl ApplyQueue {
         let has_space = || on.machine.has_space() || on.disk_state() == DiskState::Unwritable;
         let is_ready =
             (has_time || is_forced) && has_space() && self.is_next_known(on, writes, cleanup);
-        let EntryAwaitingApply { entry, .. } =
-            self.entries.pop_front_if(|_| is_ready || is_forced)?;
+        let QueuedEntry { entry, .. } = self.entries.pop_front_if(|_| is_ready || is_forced)?;
         self.bytes -= bytes_of(&entry);
         Some(entry)
     }

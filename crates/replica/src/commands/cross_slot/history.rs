@@ -16,7 +16,7 @@ const SHOWN_BYTES_MAX: usize = 48;
 
 /// One kind of cross-slot request, which a sharded cluster would reject.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ObservedCrossSlotCommand {
+pub struct CrossSlotCommand {
     /// A command name, `MULTI`, `script` followed by a SHA1, or `function` followed by a name.
     pub name: String,
     /// When a request of this kind was last seen, in Unix milliseconds.
@@ -27,7 +27,7 @@ pub struct ObservedCrossSlotCommand {
 
 /// The most recently seen kinds of cross-slot requests.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct CrossSlotHistory(Vec<ObservedCrossSlotCommand>);
+pub struct CrossSlotHistory(Vec<CrossSlotCommand>);
 
 fn shortened(text: &str, chars_max: usize) -> impl Iterator<Item = char> {
     text.chars().filter(|it| !it.is_control()).take(chars_max)
@@ -39,7 +39,7 @@ impl CrossSlotHistory {
     pub const RETENTION: Duration = Duration::from_hours(8 * 24);
 
     /// The recorded kinds of cross-slot requests, in the order in which they were added.
-    pub fn kinds(&self) -> &[ObservedCrossSlotCommand] {
+    pub fn kinds(&self) -> &[CrossSlotCommand] {
         &self.0
     }
 
@@ -71,7 +71,7 @@ impl CrossSlotHistory {
 
     /// Returns the record of the kind `name`, which replaces the oldest record if the history is
     /// full. Returns `None` if the history is full of kinds seen at `at_ms` or later.
-    fn find_or_add(&mut self, name: &str, at_ms: u64) -> Option<&mut ObservedCrossSlotCommand> {
+    fn find_or_add(&mut self, name: &str, at_ms: u64) -> Option<&mut CrossSlotCommand> {
         let name = || shortened(name, NAME_CHARS_MAX);
         if let Some(at) = self.0.iter().position(|kind| kind.name.chars().eq(name())) {
             return self.0.get_mut(at);
@@ -83,7 +83,7 @@ impl CrossSlotHistory {
             }
             self.0.remove(at);
         }
-        self.0.push(ObservedCrossSlotCommand {
+        self.0.push(CrossSlotCommand {
             name: name().collect(),
             last_ms: at_ms,
             example: String::new(),

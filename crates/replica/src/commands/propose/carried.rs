@@ -8,22 +8,22 @@
 //!
 //! The blocked client thus gets its reply when the push commits, and no later command can take its
 //! element. A speculative execution (*trial*) checks which keys each request changed, and asks a
-//! [`BlockedRetrySelector`] for the next blocked client. Trials must wait for all earlier entries,
-//! so plain pushes use a fast path, [`BlockedCommandRetries`].
+//! [`RetrySelector`] for the next blocked client. Trials must wait for all earlier entries,
+//! so plain pushes use a fast path, [`BlockedRetries`].
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_api::limits::{ENTRY_BYTES_MAX, ENTRY_BYTES_TARGET};
-use quorate_consensus::planted::{self, Planted};
+use quorate_consensus::planted::{self, PlantedBug};
 use quorate_keyspace::{AwaitedKind, Change, Keyspace, is_sure_push, may_supply, push_of};
 
 use crate::commands::tickets::queue::{ATTEMPTS_MAX, is_enough};
-use crate::commands::tickets::waiting::{AwaitedKey, BlockedCommandIndex, BlockedCommandRecord};
+use crate::commands::tickets::waiting::{AwaitedKey, BlockedCommand, BlockedCommandIndex};
 use crate::encoding::entry::{self, Command, Part, PartDecoder, WorkEstimate};
 
 /// Selects the blocked commands to retry while an entry is built, the oldest first.
 #[derive(Debug)]
-pub(crate) struct BlockedRetrySelector<'a> {
+pub(crate) struct RetrySelector<'a> {
     waiting: &'a BlockedCommandIndex,
     chosen: BTreeSet<u64>,
     work: WorkEstimate,
@@ -35,13 +35,13 @@ pub(crate) struct BlockedRetrySelector<'a> {
     due: BTreeSet<(u64, &'a AwaitedKey)>,
 }
 
-impl<'a> BlockedRetrySelector<'a> {
+impl<'a> RetrySelector<'a> {
     /// Starts an entry. The `supplied` keys already have elements.
     pub(crate) fn new(waiting: &'a BlockedCommandIndex, supplied: &'a [AwaitedKey]) -> Self {
         let (chosen, work, passed, due) = Default::default();
-        let mut carrier = Self { waiting, chosen, work, passed, due };
-        supplied.iter().for_each(|place| carrier.add_due(place));
-        carrier
+        let mut retry_selector = Self { waiting, chosen, work, passed, due };
+        supplied.iter().for_each(|place| retry_selector.add_due(place));
+        retry_selector
     }
 
     /// Marks the awaited keys that a request's `changes` affect as candidates for a retry.
@@ -69,8 +69,8 @@ impl<'a> BlockedRetrySelector<'a> {
     /// command is returned twice.
     pub(crate) fn next(
         &mut self,
-        mut has_supply: impl FnMut(&'a AwaitedKey, &BlockedCommandRecord) -> bool,
-    ) -> Option<(u64, &'a BlockedCommandRecord)> {
+        mut has_supply: impl FnMut(&'a AwaitedKey, &BlockedCommand) -> bool,
+    ) -> Option<(u64, &'a BlockedCommand)> {
         while let Some((number, place)) = self.due.pop_first() {
             let Some(ticket) = self.waiting.free(number) else { continue };
             // A client that waits at several keys takes only one of their elements.
@@ -87,7 +87,7 @@ impl<'a> BlockedRetrySelector<'a> {
 
     /// Adds the work of retrying the blocked command `ticket`. Returns false if the entry can hold
     /// no more retries.
-    pub(crate) fn admit(&mut self, ticket: &BlockedCommandRecord) -> bool {
+    pub(crate) fn admit(&mut self, ticket: &BlockedCommand) -> bool {
         let has_space = self.chosen.len() < ATTEMPTS_MAX && !is_enough(self.work);
         self.work.add(WorkEstimate::of_parts(&ticket.part));
         has_space
@@ -96,7 +96,7 @@ impl<'a> BlockedRetrySelector<'a> {
 
 /// The retries of blocked commands for an entry that is built without speculative execution.
 #[derive(Debug, Default)]
-pub(crate) struct BlockedCommandRetries {
+pub(crate) struct BlockedRetries {
     pub(crate) tickets: Vec<u64>,
     /// All retries, in the encoding of a log entry.
     pub(crate) parts: Vec<u8>,
@@ -106,7 +106,7 @@ pub(crate) struct BlockedCommandRetries {
     ends: Vec<(usize, usize)>,
 }
 
-impl BlockedCommandRetries {
+impl BlockedRetries {
     /// Computes the retries for an entry of `batches`, whose estimated work is `work`. Returns
     /// `None` if the arguments don't determine which clients are unblocked. Scripts are skipped,
     /// because their speculative execution finds the clients that they unblock.
@@ -121,7 +121,7 @@ impl BlockedCommandRetries {
             return Some(carried);
         }
         let mut pushes =
-            UnblockingWriteScanner { carrier: BlockedRetrySelector::new(waiting, &[]), keyspace };
+            UnblockScanner { retry_selector: RetrySelector::new(waiting, &[]), keyspace };
         for bytes in batches {
             let (mut parts, mut is_named) = (PartDecoder::bare(bytes, Vec::new()), false);
             while let Ok(Some(part)) = parts.next() {
@@ -169,12 +169,12 @@ impl BlockedCommandRetries {
 }
 
 /// Determines from the arguments of writes which blocked clients the writes unblock.
-struct UnblockingWriteScanner<'a> {
-    carrier: BlockedRetrySelector<'a>,
+struct UnblockScanner<'a> {
+    retry_selector: RetrySelector<'a>,
     keyspace: &'a Keyspace,
 }
 
-impl<'a> UnblockingWriteScanner<'a> {
+impl<'a> UnblockScanner<'a> {
     /// True if `command` names an awaited key, or no key at all.
     fn concerns_clients(&self, parts: &PartDecoder<'_>, command: &Command) -> bool {
         let args = parts.args(command);
@@ -192,7 +192,7 @@ impl<'a> UnblockingWriteScanner<'a> {
         let args = parts.args(command);
         let push = push_of(command.spec, args)?;
         let key = Some(args.at(push.at)).filter(|key| self.keyspace.listens_to(key));
-        let waiting = self.carrier.waiting;
+        let waiting = self.retry_selector.waiting;
         let places = key.into_iter().flat_map(|key| waiting.places_at((command.db, key.into())));
         Some(places.filter(|place| push.supplies(&place.1)).map(|it| (it, push.count)).collect())
     }
@@ -219,8 +219,8 @@ impl<'a> UnblockingWriteScanner<'a> {
         let push = writes.next()?;
         let may_abort = matches!(part, Part::Transaction { watches, .. } if !watches.is_empty());
         let is_sure = !may_abort && is_sure_push(push.spec, parts.args(push));
-        let is_alone = writes.next().is_none() || planted::is(Planted::TransactionIsSure);
-        (is_alone && (is_sure || planted::is(Planted::PushInDoubtIsSure))).then_some(())?;
+        let is_alone = writes.next().is_none() || planted::is(PlantedBug::TransactionIsSure);
+        (is_alone && (is_sure || planted::is(PlantedBug::PushInDoubtIsSure))).then_some(())?;
         self.pushed(parts, push)
     }
 
@@ -229,11 +229,11 @@ impl<'a> UnblockingWriteScanner<'a> {
     fn serve(
         &mut self,
         mut left: BTreeMap<&'a AwaitedKey, u64>,
-        carried: &mut BlockedCommandRetries,
+        carried: &mut BlockedRetries,
     ) -> Option<()> {
         for place in left.keys() {
-            let waiting = self.carrier.waiting;
-            let is_new = !self.carrier.passed.contains_key(place);
+            let waiting = self.retry_selector.waiting;
+            let is_new = !self.retry_selector.passed.contains_key(place);
             // Two cases need a speculative execution. Clients that also wait for idle stream
             // entries compete with the stream's other blocked clients for new entries. And while an
             // older client's retry may find nothing, a younger client must not be served.
@@ -243,21 +243,21 @@ impl<'a> UnblockingWriteScanner<'a> {
             {
                 return None;
             }
-            self.carrier.add_due(place);
+            self.retry_selector.add_due(place);
         }
-        let mut takes = |place, ticket: &BlockedCommandRecord| {
+        let mut takes = |place, ticket: &BlockedCommand| {
             let left = left.get_mut(&place).filter(|left| **left > 0);
             left.map(|left| *left = left.saturating_sub(ticket.most)).is_some()
         };
-        while let Some((number, ticket)) = self.carrier.next(&mut takes) {
+        while let Some((number, ticket)) = self.retry_selector.next(&mut takes) {
             // A blocked move, such as BLMOVE, also pushes. If that may serve another client, a
             // speculative execution is needed.
             let (parts, command) = entry::check_waiting(&ticket.part).ok()?;
-            (self.carrier.admit(ticket) && !self.supplies(&parts, &command)).then_some(())?;
+            (self.retry_selector.admit(ticket) && !self.supplies(&parts, &command)).then_some(())?;
             entry::put_attempt(&mut carried.parts, number, &ticket.part);
             carried.tickets.push(number);
         }
-        carried.work = self.carrier.work;
+        carried.work = self.retry_selector.work;
         Some(())
     }
 }

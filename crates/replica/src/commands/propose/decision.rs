@@ -1,7 +1,7 @@
 //! Decides when the leader builds its next entry ([`readiness`]), and which commands the entry
 //! contains ([`plan`]). These functions change no state; the parent module executes their results.
 
-use super::carried::BlockedCommandRetries;
+use super::carried::BlockedRetries;
 use super::free_space::EntryGrowthBounds;
 
 /// The client commands that are queued for the next entry.
@@ -95,7 +95,7 @@ pub(super) fn readiness(demand: NextEntryReasons, leader: &impl LeaderStatus) ->
 
 /// The retries of blocked commands that the leader has selected for the start of the next entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum SelectedBlockedRetries {
+pub(super) enum SelectedRetries {
     /// No retry is selected.
     None,
     /// All due retries are selected.
@@ -109,7 +109,7 @@ pub(super) enum SelectedBlockedRetries {
 
 /// Which queued commands an entry contains.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum EntryCommandSelection {
+pub(super) enum CommandSelection {
     /// The entry contains the selected retries of blocked commands, if any, and then the next
     /// writes.
     WithWrites,
@@ -119,15 +119,15 @@ pub(super) enum EntryCommandSelection {
 
 /// The effects of an entry, excluding its scripts, as predicted from the arguments of its commands.
 #[derive(Default)]
-pub(super) struct PredictedEntryEffects {
+pub(super) struct PredictedEffects {
     /// The retries to insert after the pushes that unblock their clients.
-    pub(super) carried: BlockedCommandRetries,
+    pub(super) carried: BlockedRetries,
     pub(super) bounds: EntryGrowthBounds,
 }
 
 /// Why the leader must execute an entry speculatively (in a *trial*) before proposing it.
 #[derive(Clone, Copy)]
-pub(super) enum TrialExecutionReason {
+pub(super) enum TrialReason {
     /// The writes include scripts. `known` bounds the growth of the other writes, if those writes
     /// unblock no client.
     Scripts { known: Option<EntryGrowthBounds> },
@@ -138,25 +138,23 @@ pub(super) enum TrialExecutionReason {
 }
 
 /// How the leader builds its next entry.
-pub(super) enum EntryBuildStrategy {
+pub(super) enum BuildStrategy {
     /// Encode the commands without executing them.
-    Direct(EntryCommandSelection, PredictedEntryEffects),
+    Direct(CommandSelection, PredictedEffects),
     /// Execute the commands speculatively, and build the entry from the results.
-    Trial(TrialExecutionReason),
+    Trial(TrialReason),
 }
 
-impl EntryBuildStrategy {
+impl BuildStrategy {
     /// Returns which commands the planned entry contains.
     #[inline]
-    pub(super) fn scope(&self) -> EntryCommandSelection {
+    pub(super) fn scope(&self) -> CommandSelection {
         match self {
             Self::Direct(scope, _) => *scope,
-            Self::Trial(TrialExecutionReason::UnpredictableRetries) => {
-                EntryCommandSelection::RetriesOnly
+            Self::Trial(TrialReason::UnpredictableRetries) => CommandSelection::RetriesOnly,
+            Self::Trial(TrialReason::Scripts { .. } | TrialReason::UnpredictableWrites) => {
+                CommandSelection::WithWrites
             }
-            Self::Trial(
-                TrialExecutionReason::Scripts { .. } | TrialExecutionReason::UnpredictableWrites,
-            ) => EntryCommandSelection::WithWrites,
         }
     }
 }
@@ -169,35 +167,28 @@ impl EntryBuildStrategy {
 /// and never delays that client with a trial.
 #[inline]
 pub(super) fn plan(
-    retries: SelectedBlockedRetries,
+    retries: SelectedRetries,
     has_scripts: bool,
-    predict: impl Fn(EntryCommandSelection) -> Option<PredictedEntryEffects>,
-) -> EntryBuildStrategy {
-    match (retries, predict(EntryCommandSelection::WithWrites)) {
-        (SelectedBlockedRetries::None | SelectedBlockedRetries::All, Some(prediction))
-            if !has_scripts =>
-        {
-            EntryBuildStrategy::Direct(EntryCommandSelection::WithWrites, prediction)
+    predict: impl Fn(CommandSelection) -> Option<PredictedEffects>,
+) -> BuildStrategy {
+    match (retries, predict(CommandSelection::WithWrites)) {
+        (SelectedRetries::None | SelectedRetries::All, Some(prediction)) if !has_scripts => {
+            BuildStrategy::Direct(CommandSelection::WithWrites, prediction)
         }
-        (SelectedBlockedRetries::None, Some(PredictedEntryEffects { carried, bounds })) => {
-            EntryBuildStrategy::Trial(TrialExecutionReason::Scripts {
+        (SelectedRetries::None, Some(PredictedEffects { carried, bounds })) => {
+            BuildStrategy::Trial(TrialReason::Scripts {
                 known: carried.is_empty().then_some(bounds),
             })
         }
-        (SelectedBlockedRetries::None, None) => {
-            EntryBuildStrategy::Trial(TrialExecutionReason::UnpredictableWrites)
-        }
-        (
-            SelectedBlockedRetries::All
-            | SelectedBlockedRetries::Partial
-            | SelectedBlockedRetries::Continued,
-            _,
-        ) => match predict(EntryCommandSelection::RetriesOnly) {
-            Some(prediction) if retries != SelectedBlockedRetries::Continued => {
-                EntryBuildStrategy::Direct(EntryCommandSelection::RetriesOnly, prediction)
+        (SelectedRetries::None, None) => BuildStrategy::Trial(TrialReason::UnpredictableWrites),
+        (SelectedRetries::All | SelectedRetries::Partial | SelectedRetries::Continued, _) => {
+            match predict(CommandSelection::RetriesOnly) {
+                Some(prediction) if retries != SelectedRetries::Continued => {
+                    BuildStrategy::Direct(CommandSelection::RetriesOnly, prediction)
+                }
+                _ => BuildStrategy::Trial(TrialReason::UnpredictableRetries),
             }
-            _ => EntryBuildStrategy::Trial(TrialExecutionReason::UnpredictableRetries),
-        },
+        }
     }
 }
 

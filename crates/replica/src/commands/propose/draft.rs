@@ -6,19 +6,19 @@
 
 use std::task::Context;
 
-use quorate_consensus::planted::{self, Planted};
+use quorate_consensus::planted::{self, PlantedBug};
 use quorate_consensus::{Group, Index, ProposeError, Term};
 use quorate_env::Mono;
 use quorate_env::clock::Sleep;
 
-use super::trial::{BuiltEntry, ServedBlockedClients};
+use super::trial::{BuiltEntry, ServedClients};
 use super::{NextEntry, Proposer};
 use crate::commands::tickets::queue::BlockedCommandQueue;
 use crate::commands::write::batch::NextEntryBatches;
 
 /// How the leader determined the contents of a log entry.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum EntryBuildMethod {
+pub(super) enum BuildMethod {
     /// The entry was built from the arguments of the writes, without executing them. `housekeeping`
     /// is true if the entry must also remove expired keys and garbage.
     Arguments { housekeeping: bool },
@@ -28,10 +28,10 @@ pub(super) enum EntryBuildMethod {
 }
 
 /// An entry that is complete but not proposed.
-pub(crate) struct Draft {
+pub(crate) struct DraftEntry {
     taken: NextEntryBatches,
     made: BuiltEntry,
-    source: EntryBuildMethod,
+    source: BuildMethod,
     /// The IDs (tickets) of all blocked commands that the entry retries.
     tickets: Vec<u64>,
     /// The last log entry when this entry was built. This entry is valid only directly after it.
@@ -41,12 +41,12 @@ pub(crate) struct Draft {
     timer: Option<Sleep>,
 }
 
-impl Draft {
+impl DraftEntry {
     /// Returns the draft's batches, and whether one of their scripts was killed.
     pub(super) fn cancel(self, queue: &mut BlockedCommandQueue) -> (NextEntryBatches, bool) {
         queue.give_back(&self.taken.attempts);
         queue.reserve_unconfirmed(&self.tickets);
-        (self.taken, self.source == EntryBuildMethod::Trial { is_killed: true })
+        (self.taken, self.source == BuildMethod::Trial { is_killed: true })
     }
 }
 
@@ -57,12 +57,12 @@ impl Proposer<'_> {
         &mut self,
         taken: NextEntryBatches,
         made: BuiltEntry,
-        source: EntryBuildMethod,
+        source: BuildMethod,
     ) -> bool {
         let tickets = [&taken.attempts.tickets[..], &made.served.carried].concat();
         let last = self.on.group().map(Group::last);
         let deadline = self.probe(&tickets);
-        let draft = Draft { taken, made, source, tickets, last, deadline, timer: None };
+        let draft = DraftEntry { taken, made, source, tickets, last, deadline, timer: None };
         // An entry that waits for confirmations needs another iteration of the event loop, which
         // starts its timer.
         self.resolve_draft(draft) || !self.next_entry.is_idle()
@@ -84,10 +84,10 @@ impl Proposer<'_> {
 
     /// Proposes or discards the entry `draft`, or keeps it until its blocked clients are confirmed
     /// to be connected. Returns true if the leader can build the next entry.
-    fn resolve_draft(&mut self, draft: Draft) -> bool {
+    fn resolve_draft(&mut self, draft: DraftEntry) -> bool {
         let queue = &mut *self.queue;
         let may_carry = queue.may_carry(&draft.made.served.carried);
-        if matches!(draft.source, EntryBuildMethod::Trial { .. }) {
+        if matches!(draft.source, BuildMethod::Trial { .. }) {
             queue.carries_none = !may_carry;
         }
         let is_wanted = may_carry && queue.still_wants(&draft.taken.attempts);
@@ -109,14 +109,14 @@ impl Proposer<'_> {
         is_accepted
     }
 
-    fn propose_draft(&mut self, Draft { mut taken, made, source, .. }: Draft) {
+    fn propose_draft(&mut self, DraftEntry { mut taken, made, source, .. }: DraftEntry) {
         if let Some(kept) = made.kept.filter(|_| taken.attempts.is_empty()) {
             self.writes.restore_after(&mut taken, kept, self.on.now());
         }
-        let ServedBlockedClients { carried, has_left, unfit, has_refused } = &made.served;
+        let ServedClients { carried, has_left, unfit, has_refused } = &made.served;
         let queue = &mut *self.queue;
         queue.carry(carried, &mut taken.attempts);
-        queue.has_left_clients = *has_left && !planted::is(Planted::LeftClientsOvertaken);
+        queue.has_left_clients = *has_left && !planted::is(PlantedBug::LeftClientsOvertaken);
         queue.gives_way = *has_refused;
         unfit.iter().for_each(|ticket| queue.let_go_first(*ticket));
         self.propose_entry(taken, made, source);

@@ -17,13 +17,13 @@ use quorate_api::{CommandId, Spec, command};
 use quorate_env::Mono;
 use quorate_keyspace::{Keyspace, Sizes};
 
-use crate::commands::propose::carried::BlockedCommandRetries;
+use crate::commands::propose::carried::BlockedRetries;
 use crate::commands::tickets::queue::BlockedRetryBatch;
 use crate::commands::write::batch::PendingWrites;
 use crate::commands::write::inbound::LeaderQueue;
 use crate::context::disk_state::DiskState;
 use crate::context::local::{self, RESERVE_BYTES_MIN, ReplicaContext};
-use crate::context::memory_share::{ReplicaMemoryBudget, UsageAndLimit};
+use crate::context::memory_share::{MemoryBudget, UsageAndLimit};
 use crate::encoding::entry::{ApplyDurationClass, PartDecoder, WorkEstimate};
 
 /// Redis's error text for a write that would grow the data at the memory limit.
@@ -41,7 +41,7 @@ const BOUNDS_RECORDS_MAX: u64 = 8 * 1024;
 
 /// How many bytes the next entry may add to the data.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct DataGrowthAllowance {
+pub(crate) struct GrowthAllowance {
     /// The free bytes below the limit. 0 means that the store is full.
     pub(crate) below_limit: u64,
     pub(crate) below_ceiling: u64,
@@ -97,7 +97,7 @@ pub(crate) fn memory_refusal(on: &ReplicaContext, spec: &Spec) -> Option<&'stati
     }
 }
 
-impl DataGrowthAllowance {
+impl GrowthAllowance {
     /// Bounds the growth of the next entry, excluding its scripts. Returns `None` if the entry may
     /// not fit. The entry contains `attempts` (retries of blocked commands) and, if `carried` is
     /// given, also the next writes and the retries that follow them.
@@ -106,7 +106,7 @@ impl DataGrowthAllowance {
         on: &ReplicaContext,
         writes: &LeaderQueue<'_>,
         attempts: &BlockedRetryBatch,
-        carried: Option<&BlockedCommandRetries>,
+        carried: Option<&BlockedRetries>,
     ) -> Option<EntryGrowthBounds> {
         let (mut work, alone) = (attempts.work, carried.is_none());
         if let Some(carried) = carried {
@@ -193,7 +193,7 @@ impl DataLimitTracker {
 
     /// Lowers `space` to what `quota` permits once the unapplied entries have added `proposed`
     /// bytes.
-    fn keep_to_quota(&self, space: &mut DataGrowthAllowance, quota: UsageAndLimit, proposed: u64) {
+    fn keep_to_quota(&self, space: &mut GrowthAllowance, quota: UsageAndLimit, proposed: u64) {
         let start = self.quota.unwrap_or(0).max(quota.limit);
         let ceiling = start.saturating_add(local::reserve(quota.limit));
         let below_ceiling = ceiling.saturating_sub(quota.used.saturating_add(proposed));
@@ -211,7 +211,7 @@ impl DataLimitTracker {
         on: &ReplicaContext,
         writes: &PendingWrites,
         evicts: bool,
-    ) -> DataGrowthAllowance {
+    ) -> GrowthAllowance {
         let (level, quota, reserve) = (on.level(), on.quota_level(), on.memory_reserve);
         // Update this now: until the next tick, each entry would otherwise get a new reserve.
         self.note(on, level, quota);
@@ -219,7 +219,7 @@ impl DataLimitTracker {
         let taken = level.used.saturating_add(proposed);
         let ceiling = self.memory.unwrap_or(0).max(level.limit).saturating_add(reserve);
         let reserved = on.bytes_closed_to_redis(level.limit);
-        let mut space = DataGrowthAllowance {
+        let mut space = GrowthAllowance {
             below_limit: level.free.saturating_sub(proposed),
             below_ceiling: ceiling.saturating_sub(reserved).saturating_sub(taken),
             for_versioned: on.versioned_reserve_bytes().saturating_sub(proposed),
@@ -253,7 +253,7 @@ impl DataLimitTracker {
     pub(crate) fn size_tables(&mut self, on: &ReplicaContext, writes: &mut PendingWrites) {
         // Use a stable limit: a shard's share of the memory varies with other shards' data, and an
         // internal table that shrinks loses records.
-        let steady = on.memory_share.as_ref().map(ReplicaMemoryBudget::steady_part);
+        let steady = on.memory_share.as_ref().map(MemoryBudget::steady_part);
         // The internal tables count against a quota, and must not fill the quota on their own.
         let quota = on.quota_level().map_or(u64::MAX, |quota| quota.limit.max(QUOTA_BYTES_MIN));
         let limit = steady.unwrap_or(on.memory_limit).min(quota);

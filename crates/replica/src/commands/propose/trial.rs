@@ -29,28 +29,28 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_api::acl::Known;
+use quorate_api::acl::StoredUser;
 use quorate_api::limits::{ENTRY_BYTES_MAX, ENTRY_COMMANDS_MAX};
 use quorate_api::scope::FullScope;
 use quorate_api::{ErrorCode, Message, Reply};
-use quorate_consensus::planted::{self, Planted};
-use quorate_engine::{Deferral, EngineError};
+use quorate_consensus::planted::{self, PlantedBug};
+use quorate_engine::{DeferReason, EngineError};
 use quorate_env::{Clock, Mono};
-use quorate_keyspace::{Keyspace, Moment, reply_codec, reply_size};
+use quorate_keyspace::{EntryStamp, Keyspace, reply_codec, reply_size};
 use quorate_script::{Interpreter, LogLevel, Session};
 
-use self::calls::{RemainingEntrySpace, TrialCommandExecutor, TrialScriptHost};
-use self::ending::{EntryTruncationPoint, ForwardedBatchRange};
-pub(crate) use self::serving::{BlockedClientsView, ServedBlockedClients};
-use crate::commands::propose::carried::BlockedRetrySelector;
-use crate::commands::propose::free_space::{self, DataGrowthAllowance};
+use self::calls::{EntrySpace, TrialExecutor, TrialScriptHost};
+use self::ending::{CutPoint, ForwardedBatchRange};
+pub(crate) use self::serving::{BlockedClientsView, ServedClients};
+use crate::commands::propose::carried::RetrySelector;
+use crate::commands::propose::free_space::{self, GrowthAllowance};
 use crate::commands::scripts::node::ScriptNodeInfo;
 use crate::context::session::Stopwatch;
 use crate::encoding::entry::{
     self, AclPreconditions, ApplyDurationClass, Command, Part, PartDecoder, WorkEstimate,
 };
 use crate::state::carry::{self, IdempotencyKey};
-use crate::state::catalog::ReplicatedGroupMetadata;
+use crate::state::catalog::Catalog;
 use crate::state::error::ApplyError;
 use crate::state::rights;
 
@@ -58,7 +58,7 @@ use crate::state::rights;
 const SPARE_BYTES: usize = 64 * 1024;
 
 /// The inputs and limits of a *trial*: the leader's speculative execution of an entry.
-pub(crate) struct TrialExecutionContext<'a> {
+pub(crate) struct TrialContext<'a> {
     /// The clock and the start time, if the speculative execution runs on the event loop, where
     /// slow scripts are interrupted.
     pub(crate) loop_since: Option<(&'a dyn Clock, Mono)>,
@@ -73,14 +73,14 @@ pub(crate) struct TrialExecutionContext<'a> {
     /// The clock time that the next script sees. It is unique, because some scripts derive names
     /// from it.
     pub(crate) time_us: &'a Cell<u64>,
-    pub(crate) space: DataGrowthAllowance,
+    pub(crate) space: GrowthAllowance,
     /// The growth bounds of the requests without scripts, if those requests are known to fit into
     /// memory. If `None`, all requests are executed speculatively.
     pub(crate) known: Option<free_space::EntryGrowthBounds>,
     /// The blocked clients, or `None` if no client is blocked.
     pub(crate) clients: Option<&'a BlockedClientsView>,
     pub(crate) format: u64,
-    pub(crate) catalog: &'a ReplicatedGroupMetadata,
+    pub(crate) catalog: &'a Catalog,
     pub(crate) node: &'a ScriptNodeInfo,
 }
 
@@ -94,7 +94,7 @@ pub(crate) struct BuiltEntry {
     /// If the entry was cut short: how many requests it has. The others go into later entries.
     pub(crate) kept: Option<usize>,
     pub(crate) bounds: free_space::EntryGrowthBounds,
-    pub(crate) served: ServedBlockedClients,
+    pub(crate) served: ServedClients,
     /// The execution time of each slow request, with the request's index in the input.
     pub(crate) took: Vec<(usize, Duration)>,
 }
@@ -107,7 +107,7 @@ enum TrialStopReason {
     /// The current request has run, but is rejected with this reply and must have no effect.
     Refused(Reply),
     /// The entry must be cut short at this point.
-    Ends(EntryTruncationPoint),
+    Ends(CutPoint),
     /// Applying the entry will take long, but the entry is not yet marked as long. The mark is
     /// stored in its random seed, so the entry must be executed again.
     Unmarked,
@@ -126,24 +126,24 @@ pub(crate) fn make_entry(
     lua: &mut Interpreter,
     input: &Bytes,
     scripts: usize,
-    inputs: &TrialExecutionContext<'_>,
+    inputs: &TrialContext<'_>,
 ) -> Result<BuiltEntry, ApplyError> {
     let made = keyspace.dry_run_here(|keyspace| {
-        if inputs.loop_since.is_some() && !planted::is(Planted::NoBudget) {
+        if inputs.loop_since.is_some() && !planted::is(PlantedBug::NoBudget) {
             keyspace.limit_work();
         }
         keyspace.listen_to_all(inputs.clients.is_some());
-        let calls = RefCell::new(TrialCommandExecutor::new(keyspace, inputs.space.memory));
-        let carrier = inputs.clients.map(|it| BlockedRetrySelector::new(&it.waiting, &it.supplied));
+        let calls = RefCell::new(TrialExecutor::new(keyspace, inputs.space.memory));
+        let retry_selector = inputs.clients.map(|it| RetrySelector::new(&it.waiting, &it.supplied));
         lua.session(|lua| {
-            let mut run = TrialExecutionState {
+            let mut run = TrialState {
                 lua,
                 inputs,
                 input,
                 calls: &calls,
                 out: Vec::with_capacity(input.len() + 256),
-                carrier,
-                served: ServedBlockedClients::default(),
+                retry_selector,
+                served: ServedClients::default(),
                 reply: Vec::with_capacity(256),
                 requests: 0,
                 origin: None,
@@ -196,7 +196,7 @@ pub(crate) fn make_entry(
 }
 
 /// One client request of the entry that is being executed speculatively.
-struct TrialClientRequest<'a> {
+struct TrialRequest<'a> {
     name: Option<IdempotencyKey<'a>>,
     /// The request's encoded idempotency key (empty if it has none), and the encoded request.
     encoded: [&'a [u8]; 2],
@@ -205,17 +205,17 @@ struct TrialClientRequest<'a> {
 }
 
 /// The state of one speculative execution of an entry's requests.
-struct TrialExecutionState<'a, 's, 'c, 't> {
+struct TrialState<'a, 's, 'c, 't> {
     lua: &'a mut Session<'s, TrialScriptHost<'c, 't>>,
-    inputs: &'c TrialExecutionContext<'c>,
+    inputs: &'c TrialContext<'c>,
     input: &'a Bytes,
     /// The command executor. A running script borrows it too, so no borrow may last while a script
     /// runs.
-    calls: &'c RefCell<TrialCommandExecutor<'t>>,
+    calls: &'c RefCell<TrialExecutor<'t>>,
     /// The output entry that has been encoded so far.
     out: Vec<u8>,
-    carrier: Option<BlockedRetrySelector<'c>>,
-    served: ServedBlockedClients,
+    retry_selector: Option<RetrySelector<'c>>,
+    served: ServedClients,
     /// Reused memory for an encoded reply.
     reply: Vec<u8>,
     /// How many requests of the input the entry has so far.
@@ -223,27 +223,27 @@ struct TrialExecutionState<'a, 's, 'c, 't> {
     /// The position in the entry of the most recently started forwarded batch.
     origin: Option<ForwardedBatchRange>,
     /// The most recent point at which the entry can be cut short.
-    ending: Option<EntryTruncationPoint>,
+    ending: Option<CutPoint>,
     /// The user of the current request, if the user's permissions are restricted.
-    user: Option<Arc<Known>>,
+    user: Option<Arc<StoredUser>>,
     /// In a sharded cluster, the hash slots that the current request may access.
     scope: Option<FullScope>,
     /// About how many bytes the requests so far have added to the data.
     growth: u64,
     /// The bytes that the current request may add regardless of the other limits:
-    /// [`DataGrowthAllowance::for_versioned`] if it uses only versioned (etcd) keys, or else zero.
+    /// [`GrowthAllowance::for_versioned`] if it uses only versioned (etcd) keys, or else zero.
     versioned_bytes: u64,
     stopwatch: Option<Stopwatch<'c>>,
     took: Vec<(usize, Duration)>,
 }
 
-impl TrialExecutionState<'_, '_, '_, '_> {
+impl TrialState<'_, '_, '_, '_> {
     fn run(&mut self, mut scripts: usize) -> Result<(), TrialStopReason> {
         let input = self.input;
         let bytes = |range| input.get(range).unwrap_or_default();
         let (timestamp_ms, seed, mut parts) = PartDecoder::of_entry(input, Vec::with_capacity(64))?;
         let index = self.calls.borrow().keyspace.applied() + 1;
-        self.calls.borrow_mut().keyspace.begin(Moment { index, timestamp_ms, seed });
+        self.calls.borrow_mut().keyspace.begin(EntryStamp { index, timestamp_ms, seed });
         let mut start = parts.position();
         self.out.extend_from_slice(bytes(0..start));
         // The commands after a script also count towards the entry's command limit.
@@ -252,7 +252,7 @@ impl TrialExecutionState<'_, '_, '_, '_> {
         let mut name = None;
         while scripts > 0 || name.is_some() || !self.rest_fits() {
             if self.inputs.is_given_up.load(Ordering::Relaxed) {
-                return Err(EngineError::from(Deferral::Cancelled).into());
+                return Err(EngineError::from(DeferReason::Cancelled).into());
             }
             // Skip the prefetch hint for a single script: it has few keys, and may not even use
             // them.
@@ -276,7 +276,7 @@ impl TrialExecutionState<'_, '_, '_, '_> {
                     scripts = scripts.saturating_sub(usize::from(part.is_tried()));
                     let encoded = [start..name_end, name_end..end].map(bytes);
                     let behind = (commands, input.len() - end);
-                    let request = TrialClientRequest { name: name.take(), encoded, behind };
+                    let request = TrialRequest { name: name.take(), encoded, behind };
                     match self.take_request(&request, (&parts, &part)) {
                         Err(TrialStopReason::Refused(_)) => {
                             return Err(self.end_after_refusal(&mut parts));
@@ -297,7 +297,7 @@ impl TrialExecutionState<'_, '_, '_, '_> {
     /// Adds a client's request to the entry, followed by retries of the commands that it unblocks.
     fn take_request(
         &mut self,
-        request: &TrialClientRequest<'_>,
+        request: &TrialRequest<'_>,
         (parts, part): (&PartDecoder<'_>, &Part),
     ) -> Result<(), TrialStopReason> {
         let before = self.here();
@@ -318,10 +318,10 @@ impl TrialExecutionState<'_, '_, '_, '_> {
     /// to the entry. Returns the request's reply if it was executed.
     fn take_part(
         &mut self,
-        request: &TrialClientRequest<'_>,
+        request: &TrialRequest<'_>,
         (parts, part): (&PartDecoder<'_>, &Part),
     ) -> Result<Option<Reply>, TrialStopReason> {
-        let &TrialClientRequest { name, encoded: [name_bytes, part_bytes], .. } = request;
+        let &TrialRequest { name, encoded: [name_bytes, part_bytes], .. } = request;
         let work = WorkEstimate::of(part, part_bytes.len());
         // Do not execute a request that, when it is applied, will be rejected or answered with the
         // reply stored for its idempotency key.
@@ -358,7 +358,7 @@ impl TrialExecutionState<'_, '_, '_, '_> {
         });
         // Ask the keyspace, because the script may have hidden the memory error. Moving to a worker
         // thread would not help: no other thread has more memory for this request.
-        if self.calls.borrow().keyspace.exceeded() == Some(Deferral::OverMemory) {
+        if self.calls.borrow().keyspace.exceeded() == Some(DeferReason::OverMemory) {
             return Err(self.out_of_memory());
         }
         let reply = stored?;
@@ -386,10 +386,10 @@ impl TrialExecutionState<'_, '_, '_, '_> {
     /// Returns the space left in the entry for `request`, or for a retry that follows it.
     fn space_for(
         &self,
-        &TrialClientRequest { behind: (commands, bytes), .. }: &TrialClientRequest<'_>,
-    ) -> RemainingEntrySpace {
+        &TrialRequest { behind: (commands, bytes), .. }: &TrialRequest<'_>,
+    ) -> EntrySpace {
         let taken = bytes + self.out.len() + self.calls.borrow().published_bytes;
-        RemainingEntrySpace {
+        EntrySpace {
             bytes: ENTRY_BYTES_MAX.saturating_sub(SPARE_BYTES + taken),
             position: ENTRY_COMMANDS_MAX.saturating_sub(commands) as u64,
         }
@@ -398,16 +398,16 @@ impl TrialExecutionState<'_, '_, '_, '_> {
     /// Runs a request that contains scripts, and appends its writes and its reply to the entry.
     fn make_part(
         &mut self,
-        request: &TrialClientRequest<'_>,
+        request: &TrialRequest<'_>,
         (parts, part): (&PartDecoder<'_>, &Part),
     ) -> Result<Reply, TrialStopReason> {
         let space = self.space_for(request);
         self.calls.borrow_mut().begin(space);
         let reply = self.execute(parts, part).map_err(|stop| match stop {
-            RequestAbortReason::Failed(error) => error.into(),
-            RequestAbortReason::Answered(_) => unreachable!("its command takes the reply"),
-            RequestAbortReason::Refused(reply) => TrialStopReason::Refused(reply),
-            RequestAbortReason::Full => self.does_not_fit(too_much()),
+            AbortReason::Failed(error) => error.into(),
+            AbortReason::Answered(_) => unreachable!("its command takes the reply"),
+            AbortReason::Refused(reply) => TrialStopReason::Refused(reply),
+            AbortReason::Full => self.does_not_fit(too_much()),
         })?;
         let calls = &*self.calls.borrow();
         self.reply.clear();
@@ -423,11 +423,7 @@ impl TrialExecutionState<'_, '_, '_, '_> {
         Ok(reply)
     }
 
-    fn execute(
-        &mut self,
-        parts: &PartDecoder<'_>,
-        part: &Part,
-    ) -> Result<Reply, RequestAbortReason> {
+    fn execute(&mut self, parts: &PartDecoder<'_>, part: &Part) -> Result<Reply, AbortReason> {
         let AclPreconditions { acl_version, scope } = parts.conditions();
         self.user = self.calls.borrow().keyspace.users().of_acl_version(acl_version).cloned();
         self.scope = scope;
@@ -444,7 +440,7 @@ impl TrialExecutionState<'_, '_, '_, '_> {
                         Reply::Error(error)
                             if error.code == ErrorCode::Oom && self.is_held_back() =>
                         {
-                            Err(RequestAbortReason::Refused(Reply::Error(error)))
+                            Err(AbortReason::Refused(Reply::Error(error)))
                         }
                         reply => Ok(self.calls.borrow_mut().keep(reply)?),
                     });
@@ -464,7 +460,7 @@ impl TrialExecutionState<'_, '_, '_, '_> {
         &mut self,
         parts: &PartDecoder<'_>,
         command: &Command,
-    ) -> Result<Reply, RequestAbortReason> {
+    ) -> Result<Reply, AbortReason> {
         let (db, spec, args) = (command.db, command.spec, parts.args(command));
         if command.is_script() {
             let outcome = self.with_lua(db, spec, args);
@@ -487,7 +483,7 @@ fn put_reply(out: &mut Vec<u8>, conditions: AclPreconditions, reply: &Reply) {
 }
 
 /// Why the speculative execution of a request was not completed.
-enum RequestAbortReason {
+enum AbortReason {
     Failed(EngineError),
     /// A script command has ended early with this reply, and the rest of its transaction continues.
     Answered(Reply),
@@ -497,7 +493,7 @@ enum RequestAbortReason {
     Full,
 }
 
-impl From<EngineError> for RequestAbortReason {
+impl From<EngineError> for AbortReason {
     fn from(error: EngineError) -> Self {
         Self::Failed(error)
     }

@@ -18,11 +18,9 @@ use quorate_env::Mono;
 
 use crate::commands::apply::prefetch::fetch_named;
 use crate::commands::jobs::CommandJob;
-use crate::commands::propose::draft::EntryBuildMethod;
-use crate::commands::propose::free_space::{self, DataGrowthAllowance};
-use crate::commands::propose::trial::{
-    self, BlockedClientsView, BuiltEntry, TrialExecutionContext,
-};
+use crate::commands::propose::draft::BuildMethod;
+use crate::commands::propose::free_space::{self, GrowthAllowance};
+use crate::commands::propose::trial::{self, BlockedClientsView, BuiltEntry, TrialContext};
 use crate::commands::propose::{NextEntry, Proposer};
 use crate::commands::scripts::node::ScriptNodeInfo;
 use crate::commands::scripts::{limited, limits};
@@ -41,7 +39,7 @@ const TELLING_EVERY: Duration = Duration::from_secs(1);
 pub(crate) struct TrialEntryInput {
     /// The batches, encoded as an entry with its timestamp and seed.
     pub(crate) bytes: Bytes,
-    pub(crate) space: DataGrowthAllowance,
+    pub(crate) space: GrowthAllowance,
     /// The growth bounds of the requests without scripts, if those requests are known to fit into
     /// memory. The speculative execution then skips the requests after the last script.
     pub(crate) known: Option<free_space::EntryGrowthBounds>,
@@ -184,7 +182,7 @@ impl Proposer<'_> {
                         tell_time(self.on, &taken, nth, took);
                     }
                 }
-                Ok(self.submit_draft(taken, made, EntryBuildMethod::Trial { is_killed }))
+                Ok(self.submit_draft(taken, made, BuildMethod::Trial { is_killed }))
             }
             Err(error) => {
                 // The node stops, and then fails the requeued writes as not applied.
@@ -217,7 +215,7 @@ impl Proposer<'_> {
         scripts.time_us.set(time_us);
         let lua = limited(&mut scripts.lua, limits);
         let (keyspace, catalog) = machine.keyspace_and_catalog();
-        let inputs = TrialExecutionContext {
+        let inputs = TrialContext {
             loop_since: Some((&*env.clock, env.clock.now())),
             lane_since: None,
             has_ended_script: &AtomicBool::new(false),
@@ -279,7 +277,7 @@ impl Proposer<'_> {
         let (clock, catalog) = (Arc::clone(&on.env.clock), on.machine.catalog().clone());
         on.jobs.run(&*on.lanes.scripts, move || {
             let TrialEntryInput { bytes, space, known, clients } = plan;
-            let inputs = TrialExecutionContext {
+            let inputs = TrialContext {
                 loop_since: None,
                 lane_since: Some((&*clock, clock.now())),
                 has_ended_script: &has_ended_script,

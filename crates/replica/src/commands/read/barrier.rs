@@ -4,12 +4,10 @@
 
 use quorate_api::{Consistency, Error};
 use quorate_consensus::peers::LinkKind;
-use quorate_consensus::planted::{self, Planted};
+use quorate_consensus::planted::{self, PlantedBug};
 use quorate_consensus::{Group, Index, MembershipConfig, NodeId, Term};
 
-use crate::commands::read::reads::{
-    HeartbeatRound, ReadIndexRequest, ReadQueues, ReceivedReadIndexRequest,
-};
+use crate::commands::read::reads::{HeartbeatRound, ReadIndexRequest, ReadIndexWaiter, ReadQueues};
 use crate::context::local::ReplicaContext;
 use crate::context::session::ReplyHandle;
 use crate::encoding::frames::Frame;
@@ -56,7 +54,7 @@ impl ReplicaContext {
     fn is_first_to_apply(&self) -> bool {
         let alone = MembershipConfig::of_one(self.node);
         *self.machine.configuration() == alone
-            && self.machine.applied() >= self.leavers.others_know
+            && self.machine.applied() >= self.removal_progress.others_know
             && self.group.as_ref().is_some_and(|group| group.configuration() == alone)
     }
 
@@ -77,33 +75,33 @@ impl ReadQueues {
         &mut self,
         on: &mut ReplicaContext,
         consistency: Consistency,
-        waiter: ReplyHandle,
+        reply_handle: ReplyHandle,
         encode: impl FnOnce(&mut Vec<u8>),
     ) {
         // The read must wait if its session has seen a newer state than this node has (through a
         // read forwarded to the leader), or if an earlier read of the session is waiting and will
         // see a newer state.
-        let behind = waiter.seen() > on.applied().0 || waiter.follows_detour();
+        let behind = reply_handle.seen() > on.applied().0 || reply_handle.follows_detour();
         let goes_on = on.availability.stopped.is_none() && !behind;
         let leased = consistency == Consistency::Lease && goes_on && on.is_current();
         let now = || on.now();
         if leased && (self.leased.is_empty() || self.leased_in == on.term()) {
             self.leased_in = on.term();
-            return self.leased.push(now, waiter, encode);
+            return self.leased.push(now, reply_handle, encode);
         }
         match on.may_read_now(consistency) {
-            Ok(true) if !behind && !leased => self.immediate.push(now, waiter, encode),
+            Ok(true) if !behind && !leased => self.immediate.push(now, reply_handle, encode),
             Ok(_) => {
                 let is_alone = on.group().is_some_and(Group::is_alone);
                 if is_alone || matches!(consistency, Consistency::Lease | Consistency::Stale { .. })
                 {
-                    waiter.take_detour();
+                    reply_handle.take_detour();
                 }
                 self.strict = consistency != Consistency::Lease
                     || (self.strict && !self.gathering.is_empty());
-                self.gathering.push(now, waiter, encode);
+                self.gathering.push(now, reply_handle, encode);
             }
-            Err(error) => on.answer(waiter, Err(error)),
+            Err(error) => on.answer(reply_handle, Err(error)),
         }
     }
 
@@ -121,7 +119,7 @@ impl ReadQueues {
     }
 
     fn start_round(&mut self, on: &mut ReplicaContext) -> bool {
-        if planted::is(Planted::ReadWithoutQuorum) {
+        if planted::is(PlantedBug::ReadWithoutQuorum) {
             let (askers, batch) = (std::mem::take(&mut self.askers), self.take());
             self.confirming.push_back(HeartbeatRound {
                 number: 0,
@@ -132,22 +130,23 @@ impl ReadQueues {
             self.round_over(on, 0, on.applied());
             return true;
         }
-        if !on.is_leading() && !planted::is(Planted::ReadBeforeOwnTermCommit) {
+        if !on.is_leading() && !planted::is(PlantedBug::ReadBeforeOwnTermCommit) {
             return false;
         }
         let now = on.boottime();
         let Some(group) = &mut on.group else { return false };
-        let asking: Vec<NodeId> = self.askers.iter().map(|asker| asker.node).collect();
+        let asking: Vec<NodeId> =
+            self.askers.iter().map(|index_waiter| index_waiter.node).collect();
         let Some(number) = group.start_round(now, &asking) else { return false };
         let commit = group.commit();
         let progress = group.progress();
         let askers = std::mem::take(&mut self.askers);
-        for asker in &askers {
+        for index_waiter in &askers {
             // The round's heartbeat carries the commit index to members that already have that
             // entry. Other members need a separate notification later.
-            let behind = progress.iter().any(|p| p.node == asker.node && p.matched < commit);
+            let behind = progress.iter().any(|p| p.node == index_waiter.node && p.matched < commit);
             if behind {
-                on.links.owe_commit(asker.node, commit);
+                on.links.owe_commit(index_waiter.node, commit);
             }
         }
         let batch = self.take();
@@ -164,8 +163,8 @@ impl ReadQueues {
         let Some(round) = self.confirming.remove(at) else { return };
         self.window.note(on.now().since(round.started_at));
         let now_ms = on.now_ms();
-        for asker in round.askers {
-            answer(on, asker, index, now_ms);
+        for index_waiter in round.askers {
+            answer(on, index_waiter, index, now_ms);
         }
         self.index(index, now_ms, round.batch);
     }
@@ -196,22 +195,22 @@ impl ReadQueues {
     pub(crate) fn read_asked(
         &mut self,
         on: &mut ReplicaContext,
-        asker: ReceivedReadIndexRequest,
+        index_waiter: ReadIndexWaiter,
         lease: bool,
         term: Term,
     ) {
         // Only the leader responds. The member repeats its request when it knows the leader.
         let Some(group) = on.group().filter(|_| on.is_elected()) else { return };
-        let index = if on.is_leading() && group.is_confirmed_by(asker.node, term) {
+        let index = if on.is_leading() && group.is_confirmed_by(index_waiter.node, term) {
             group.commit()
         } else if lease && on.may_read_now(Consistency::Lease) == Ok(true) {
             on.applied()
         } else {
-            self.askers.retain(|other| other.node != asker.node);
-            return self.askers.push(asker);
+            self.askers.retain(|other| other.node != index_waiter.node);
+            return self.askers.push(index_waiter);
         };
         let now_ms = on.now_ms();
-        answer(on, asker, index, now_ms);
+        answer(on, index_waiter, index, now_ms);
     }
 
     /// Handles the leader's read index response. The index also serves all earlier requests,
@@ -226,7 +225,7 @@ impl ReadQueues {
     ) {
         let is_it = |it: &ReadIndexRequest| it.number == number && it.leader == from;
         let Some(at) = self.questions.iter().position(is_it) else { return };
-        let is_all = planted::is(Planted::AnswerServesLaterReads);
+        let is_all = planted::is(PlantedBug::AnswerServesLaterReads);
         for nth in 0..if is_all { self.questions.len() } else { at + 1 } {
             let Some(question) = self.questions.pop_front() else { break };
             if nth == at {
@@ -261,8 +260,8 @@ impl ReadQueues {
 }
 
 /// Sends the requesting member its read index, which this node has committed.
-fn answer(on: &ReplicaContext, asker: ReceivedReadIndexRequest, index: Index, now_ms: u64) {
-    let ReceivedReadIndexRequest { node, number } = asker;
+fn answer(on: &ReplicaContext, index_waiter: ReadIndexWaiter, index: Index, now_ms: u64) {
+    let ReadIndexWaiter { node, number } = index_waiter;
     // A leader may step down before it processes the result of its last heartbeat round.
     let term = if on.is_elected() { on.term() } else { Term(0) };
     on.send_frame(node, LinkKind::Control, &Frame::ReadAnswer { number, index, now_ms, term });

@@ -26,10 +26,10 @@ use quorate_api::buffers::{Account, Charge};
 use quorate_api::limits::OUTPUT_BYTES_MAX;
 use quorate_api::search::timed_out;
 use quorate_api::{Args, Error};
-use quorate_consensus::planted::{self, Planted};
-use quorate_engine::{Deferral, EngineError};
+use quorate_consensus::planted::{self, PlantedBug};
+use quorate_engine::{DeferReason, EngineError};
 use quorate_env::{Clock, Mono};
-use quorate_keyspace::{Budget, FetchedRecords, Frozen, Read};
+use quorate_keyspace::{Budget, FetchedRecords, FrozenView, Read};
 
 use super::ExecutableRead;
 use crate::commands::jobs::CommandJob;
@@ -50,11 +50,11 @@ const READS_MAX: usize = 32;
 const RETURNED_BYTES_MAX: usize = 16 * 1024 * 1024;
 
 /// A keyspace view that several reads use, one after the other.
-type SharedKeyspaceView = Arc<Mutex<Frozen>>;
+type SharedKeyspaceView = Arc<Mutex<FrozenView>>;
 
 /// Selects the worker thread and the budget for a job.
 enum ReadWorkerKind {
-    Short(Deferral),
+    Short(DeferReason),
     Long,
     Scripts(Box<ReadScriptRunner>),
     /// A search on its first attempt, with the end of its TIMEOUT.
@@ -130,7 +130,7 @@ pub(super) struct QueuedRead {
 impl QueuedRead {
     /// Returns whether the client has consumed its earlier replies, so that a large one may follow.
     fn has_space(&self) -> bool {
-        !self.batch.waiters.iter().any(ReplyHandle::is_behind)
+        !self.batch.reply_handles.iter().any(ReplyHandle::is_behind)
     }
 
     fn is_overdue(&self, on: &ReplicaContext) -> bool {
@@ -141,7 +141,7 @@ impl QueuedRead {
 #[derive(Default)]
 pub(crate) struct WorkerThreadReads {
     /// The reads collected for the next worker thread job, and why they were deferred.
-    gathered: Option<(Deferral, ReadBatch)>,
+    gathered: Option<(DeferReason, ReadBatch)>,
     /// The jobs that have been submitted to worker threads, by job number.
     running: BTreeMap<u64, RunningReadJob>,
     last_number: u64,
@@ -164,33 +164,33 @@ impl WorkerThreadReads {
     pub(super) fn defer(
         &mut self,
         on: &ReplicaContext,
-        ExecutableRead { waiter, part, now_ms }: ExecutableRead<'_>,
+        ExecutableRead { reply_handle, part, now_ms }: ExecutableRead<'_>,
         decoded: &Part,
-        cause: Deferral,
+        cause: DeferReason,
         scripts: Option<ReadScriptRunner>,
     ) {
         // Restart the read's timeout, which may have run out while the read waited for a slow entry
         // to be applied.
         let since = on.now();
-        waiter.leave_for_lane();
-        self.cold += u64::from(cause == Deferral::NotInMemory);
+        reply_handle.leave_for_lane();
+        self.cold += u64::from(cause == DeferReason::NotInMemory);
         if let Some(scripts) = scripts {
             self.with_scripts += 1;
-            let batch = ReadBatch::of(waiter, part, since);
+            let batch = ReadBatch::of(reply_handle, part, since);
             return self.start(on, ReadWorkerKind::Scripts(Box::new(scripts)), batch, now_ms, None);
         }
         if decoded.has_searches() {
-            let batch = ReadBatch::of(waiter, part, since);
+            let batch = ReadBatch::of(reply_handle, part, since);
             return self.queue_search(on, batch, now_ms, on.keyspace().freeze());
         }
         let (of_batch, batch) = self.gathered.get_or_insert_with(|| (cause, ReadBatch::default()));
         // One read that waits for a stalled disk delays the whole job, so mark the job as
         // disk-bound.
-        if cause == Deferral::NotInMemory {
+        if cause == DeferReason::NotInMemory {
             *of_batch = cause;
         }
-        batch.push(|| since, waiter, |out| out.extend_from_slice(part));
-        if batch.waiters.len() == READS_MAX {
+        batch.push(|| since, reply_handle, |out| out.extend_from_slice(part));
+        if batch.reply_handles.len() == READS_MAX {
             self.start_gathered(on, now_ms);
         }
     }
@@ -200,26 +200,32 @@ impl WorkerThreadReads {
     pub(crate) fn start_placed(
         &mut self,
         on: &ReplicaContext,
-        waiter: ReplyHandle,
+        reply_handle: ReplyHandle,
         placed: InterleavedReadView,
     ) {
         let InterleavedReadView { mut view, part } = placed;
-        if planted::is(Planted::ViewTakenLate) {
+        if planted::is(PlantedBug::ViewTakenLate) {
             view = on.keyspace().freeze();
         }
         // Evaluate expiry at the view's own timestamp, so that the read never has to wait for an
         // entry with a later timestamp.
         let now_ms = view.timestamp_ms();
-        let batch = ReadBatch { parts: part, waiters: vec![waiter], since: on.now() };
+        let batch = ReadBatch { parts: part, reply_handles: vec![reply_handle], since: on.now() };
         if entry::requests(&batch.parts).any(|(_, part)| part.has_searches()) {
             return self.queue_search(on, batch, now_ms, view);
         }
         let view = Some(Arc::new(Mutex::new(view)));
-        self.start(on, ReadWorkerKind::Short(Deferral::OverBudget), batch, now_ms, view);
+        self.start(on, ReadWorkerKind::Short(DeferReason::OverBudget), batch, now_ms, view);
     }
 
     #[inline(never)]
-    fn queue_search(&mut self, on: &ReplicaContext, batch: ReadBatch, now_ms: u64, view: Frozen) {
+    fn queue_search(
+        &mut self,
+        on: &ReplicaContext,
+        batch: ReadBatch,
+        now_ms: u64,
+        view: FrozenView,
+    ) {
         let deadline = deadline_of(&batch.parts, on.now());
         let view = Arc::new(Mutex::new(view));
         self.searches.push(QueuedRead { batch, now_ms, view, deadline });
@@ -293,10 +299,10 @@ impl WorkerThreadReads {
                 (&*on.lanes.script_reads, Budget::of_memory(bytes))
             }
         };
-        let is_from_disk = matches!(route, ReadWorkerKind::Short(Deferral::NotInMemory));
+        let is_from_disk = matches!(route, ReadWorkerKind::Short(DeferReason::NotInMemory));
         self.last_number += 1;
         let (number, bytes) = (self.last_number, batch.parts.clone());
-        let accounts = Vec::from_iter(batch.waiters.iter().map(ReplyHandle::account));
+        let accounts = Vec::from_iter(batch.reply_handles.iter().map(ReplyHandle::account));
         let cancelled = Arc::new(AtomicBool::new(batch.is_abandoned()));
         let mut budget = budget.cancelled_by(Arc::clone(&cancelled));
         let (is_search, deadline) = match route {
@@ -337,7 +343,7 @@ impl WorkerThreadReads {
         };
         for (_, job) in Vec::from_iter(self.running.extract_if(.., is_late)) {
             job.cancel();
-            on.answer_all(job.batch.waiters, &takes_too_long());
+            on.answer_all(job.batch.reply_handles, &takes_too_long());
         }
         // Cancel jobs whose clients have all disconnected: such a job would occupy a worker thread
         // and keep its keyspace view in memory.
@@ -348,7 +354,7 @@ impl WorkerThreadReads {
             let reason = "this read timed out in the queue for very large reads, which run one \
                 at a time and wait for memory; retry later";
             on.free(Box::new(read.view));
-            on.answer_all(read.batch.waiters, &Error::Overloaded { reason: reason.into() });
+            on.answer_all(read.batch.reply_handles, &Error::Overloaded { reason: reason.into() });
         }
         self.fail_overdue_searches(on);
         self.start_long(on);
@@ -368,8 +374,8 @@ impl WorkerThreadReads {
                     false => Err(Error::Overloaded { reason: reason.into() }),
                 };
                 on.free(Box::new(search.view));
-                for waiter in search.batch.waiters {
-                    on.answer(waiter, answer.clone());
+                for reply_handle in search.batch.reply_handles {
+                    on.answer(reply_handle, answer.clone());
                 }
             }
         }
@@ -416,22 +422,22 @@ impl ReadQueues {
             self.deferred.disk_progress_at = on.now();
         }
         let mut start = 0;
-        for (waiter, done) in batch.waiters.into_iter().zip(reads) {
+        for (reply_handle, done) in batch.reply_handles.into_iter().zip(reads) {
             let ReadResult { outcome, weight, charge, end, took } = done;
             drop(charge);
             if let Some(took) = took {
-                waiter.executed(took);
+                reply_handle.executed(took);
             }
             let part = batch.parts.get(std::mem::replace(&mut start, end)..end).unwrap_or_default();
-            let mut read = ExecutableRead { waiter, part, now_ms };
+            let mut read = ExecutableRead { reply_handle, part, now_ms };
             match (outcome, &view) {
-                (Some(outcome), _) if let Some(timestamp_ms) = read.waiter.must_wait() => {
+                (Some(outcome), _) if let Some(timestamp_ms) = read.reply_handle.must_wait() => {
                     on.free(Box::new(outcome));
                     self.park_read(on, read, timestamp_ms);
                 }
                 (Some(Read::Reply(reply)), _) => {
-                    read.waiter.set_weight(weight);
-                    let answer = match read.waiter.refusal(&reply) {
+                    read.reply_handle.set_weight(weight);
+                    let answer = match read.reply_handle.refusal(&reply) {
                         None => Ok(reply),
                         Some(refusal) => {
                             on.free(Box::new(reply));
@@ -442,7 +448,7 @@ impl ReadQueues {
                 }
                 (Some(outcome), _) => self.finish(on, read, outcome),
                 (None, Some(view)) => {
-                    let batch = ReadBatch::of(read.waiter, part, on.now());
+                    let batch = ReadBatch::of(read.reply_handle, part, on.now());
                     let read = QueuedRead { batch, now_ms, view: Arc::clone(view), deadline };
                     if is_search {
                         self.deferred.long_searches.push(read);
@@ -450,7 +456,7 @@ impl ReadQueues {
                         self.deferred.queued.push_back(read);
                     }
                 }
-                (None, None) => on.answer(read.waiter, Err(takes_too_long())),
+                (None, None) => on.answer(read.reply_handle, Err(takes_too_long())),
             }
         }
         // Drop this reference first: the last long read can release the keyspace view only if it is
@@ -485,7 +491,7 @@ fn answer(
         let budget = if returned > RETURNED_BYTES_MAX { &few } else { budget };
         let read = |db, spec, args: Args<'_>| frozen.read(budget, now_ms, db, spec, args);
         let outcome = if budget.is_cancelled() {
-            Err(Deferral::Cancelled.into())
+            Err(DeferReason::Cancelled.into())
         } else if let ReadWorkerKind::Scripts(scripts) = &mut route {
             let state = ScriptReadView { read: &read, code: frozen.code(), budget, on_loop: None };
             scripts.run_on_lane(&state, (&part, &parts))
@@ -521,5 +527,5 @@ fn answer(
         return Ok(ReadJobResult { reads, view: Some(view), fetched: FetchedRecords::default() });
     }
     let last = Arc::into_inner(view).and_then(|view| view.into_inner().ok());
-    Ok(ReadJobResult { reads, view: None, fetched: last.map(Frozen::end).unwrap_or_default() })
+    Ok(ReadJobResult { reads, view: None, fetched: last.map(FrozenView::end).unwrap_or_default() })
 }

@@ -27,7 +27,7 @@ impl BlockedReadWaker {
 #[derive(Debug)]
 pub(crate) struct BlockedRead {
     pub(crate) keys: Vec<DbKey>,
-    pub(crate) bell: Rc<BlockedReadWaker>,
+    pub(crate) read_waker: Rc<BlockedReadWaker>,
     pub(crate) _load: Charge,
 }
 
@@ -78,10 +78,10 @@ impl BlockedReads {
         let keys: BTreeSet<_> = keys.filter(|key| self.places.contains_key(*key)).collect();
         let here = keys.into_iter().filter_map(|key| self.places.get(key));
         let here = here.flatten().filter_map(|number| self.all.get(number));
-        here.for_each(|follower| follower.bell.ring());
+        here.for_each(|follower| follower.read_waker.ring());
     }
 
     pub(crate) fn ring_all(&self) {
-        self.all.values().for_each(|follower| follower.bell.ring());
+        self.all.values().for_each(|follower| follower.read_waker.ring());
     }
 }

@@ -31,7 +31,7 @@ const DEBT_FACTOR: u32 = 10;
 const DEBT_MAX: Duration = Duration::from_secs(1);
 
 /// The wait of one batch of stale reads.
-struct WaitingStaleReadBatch {
+struct StaleReadWait {
     since: Mono,
     /// The index that must be applied before the reads run. `None` until the leader has replied to
     /// a new subscription to its commits.
@@ -47,7 +47,7 @@ pub(crate) struct StaleReadScheduler {
     /// True if a client has submitted a stale read since the last tick.
     has_new_read: bool,
     subscribed_until: Option<Mono>,
-    wait: Option<WaitingStaleReadBatch>,
+    wait: Option<StaleReadWait>,
     debt_ends_at: Mono,
 }
 
@@ -93,12 +93,8 @@ impl StaleReadScheduler {
         if self.debt_ends_at > now + DEBT_MAX {
             return false;
         }
-        let start = || WaitingStaleReadBatch {
-            since: now,
-            target,
-            reads,
-            timer: on.env.clock.sleep(WAIT_MAX),
-        };
+        let start =
+            || StaleReadWait { since: now, target, reads, timer: on.env.clock.sleep(WAIT_MAX) };
         let wait = self.wait.get_or_insert_with(start);
         wait.target = target;
         wait.reads = reads;

@@ -6,15 +6,15 @@
 
 use std::collections::BTreeSet;
 
-use quorate_consensus::planted::{self, Planted};
+use quorate_consensus::planted::{self, PlantedBug};
 use quorate_consensus::{CommittedEntry, EntryBody, Index};
 use quorate_engine::EngineError;
-use quorate_keyspace::{Frozen, depends_only_on_its_keys, written_keys};
+use quorate_keyspace::{FrozenView, depends_only_on_its_keys, written_keys};
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::commands::apply::queue::ApplyQueue;
 use crate::commands::jobs::CommandJob;
-use crate::commands::read::reads::{ReadBatch, ReadQueues, ReadsAwaitingApply};
+use crate::commands::read::reads::{ConfirmedReads, ReadBatch, ReadQueues};
 use crate::commands::scripts::ScriptRuntime;
 use crate::context::effects::FatalError;
 use crate::context::local::ReplicaContext;
@@ -28,7 +28,7 @@ const ARGS_MAX: usize = 1024;
 
 /// The keys that the entries after `applied`, up to `through`, may change.
 #[derive(Default)]
-pub(crate) struct UnappliedWriteKeys {
+pub(crate) struct UnappliedKeys {
     applied: Index,
     through: Index,
     /// True if the entry after `through` may change any key, so that the set can't be extended.
@@ -39,16 +39,20 @@ pub(crate) struct UnappliedWriteKeys {
     timestamp_ms: u64,
 }
 
-impl UnappliedWriteKeys {
+impl UnappliedKeys {
     /// Adds `entries`, which follow `through`. `state` is the state after `applied`.
-    fn extend(&mut self, entries: &[CommittedEntry], state: &Frozen) -> Result<(), EngineError> {
+    fn extend(
+        &mut self,
+        entries: &[CommittedEntry],
+        state: &FrozenView,
+    ) -> Result<(), EngineError> {
         let mut keys = Vec::new();
         for entry in entries {
             self.is_closed = entry.index != self.through.next()
                 || match &entry.body {
                     EntryBody::Empty => false,
                     EntryBody::Normal(bytes) => !self.add_entry(bytes, state, &mut keys)?,
-                    EntryBody::Change { .. } => !planted::is(Planted::ReadOvertakesSplit),
+                    EntryBody::Change { .. } => !planted::is(PlantedBug::ReadOvertakesSplit),
                 };
             if self.is_closed {
                 break;
@@ -69,7 +73,7 @@ impl UnappliedWriteKeys {
     fn add_entry(
         &mut self,
         bytes: &[u8],
-        state: &Frozen,
+        state: &FrozenView,
         keys: &mut Vec<u64>,
     ) -> Result<bool, EngineError> {
         // A malformed entry is reported later, when it is applied.
@@ -109,14 +113,14 @@ impl UnappliedWriteKeys {
     }
 }
 
-/// Whether the [`UnappliedWriteKeys`] is absent, being extended on a worker thread, or ready for
+/// Whether the [`UnappliedKeys`] is absent, being extended on a worker thread, or ready for
 /// use.
 #[derive(Default)]
-pub(crate) enum UnappliedWriteKeysState {
+pub(crate) enum UnappliedKeysState {
     #[default]
     Nowhere,
     OnLane,
-    Here(Box<UnappliedWriteKeys>),
+    Here(Box<UnappliedKeys>),
 }
 
 impl ReadQueues {
@@ -130,18 +134,18 @@ impl ReadQueues {
     ) -> Result<bool, FatalError> {
         let applied = on.applied();
         let mut set = match std::mem::take(&mut self.overtaking) {
-            UnappliedWriteKeysState::Here(set) if set.applied == applied => set,
-            UnappliedWriteKeysState::Here(outdated) => {
+            UnappliedKeysState::Here(set) if set.applied == applied => set,
+            UnappliedKeysState::Here(outdated) => {
                 on.free(outdated);
                 return Ok(true);
             }
-            UnappliedWriteKeysState::Nowhere if !self.indexed.is_empty() && queue.is_stalled() => {
+            UnappliedKeysState::Nowhere if !self.indexed.is_empty() && queue.is_stalled() => {
                 let timestamp_ms = on.keyspace().timestamp_ms();
-                Box::new(UnappliedWriteKeys {
+                Box::new(UnappliedKeys {
                     applied,
                     through: applied,
                     timestamp_ms,
-                    ..UnappliedWriteKeys::default()
+                    ..UnappliedKeys::default()
                 })
             }
             other => {
@@ -157,7 +161,7 @@ impl ReadQueues {
                 self.indexed
                     .range(..at)
                     .filter(|one| one.index > applied)
-                    .all(ReadsAwaitingApply::is_held_back),
+                    .all(ConfirmedReads::is_held_back),
                 "a session's earlier reads are judged before its later ones"
             );
             let Some(next) = self.indexed.get_mut(at) else { break };
@@ -167,8 +171,8 @@ impl ReadQueues {
                 // read returns no key that has expired by then.
                 let (spared, now_ms) =
                     (take_spared(next, &set)?, next.now_ms.max(set.timestamp_ms));
-                self.indexed.retain(|one| !one.batch.waiters.is_empty());
-                any |= !spared.waiters.is_empty();
+                self.indexed.retain(|one| !one.batch.reply_handles.is_empty());
+                any |= !spared.reply_handles.is_empty();
                 self.execute(on, scripts, spared, now_ms)?;
                 continue;
             }
@@ -178,44 +182,42 @@ impl ReadQueues {
                 break;
             }
             let state = on.keyspace().freeze();
-            self.overtaking = UnappliedWriteKeysState::OnLane;
+            self.overtaking = UnappliedKeysState::OnLane;
             on.read_elsewhere(move || {
                 CommandJob::WriteSet(set.extend(&entries, &state).map(|()| set))
             });
             return Ok(any);
         }
-        self.overtaking = UnappliedWriteKeysState::Here(set);
+        self.overtaking = UnappliedKeysState::Here(set);
         Ok(any)
     }
 
     /// Stores the write set that a worker thread has extended.
-    pub(crate) fn write_set_known(&mut self, set: Box<UnappliedWriteKeys>) {
-        self.overtaking = UnappliedWriteKeysState::Here(set);
+    pub(crate) fn write_set_known(&mut self, set: Box<UnappliedKeys>) {
+        self.overtaking = UnappliedKeysState::Here(set);
     }
 }
 
 /// Removes and returns the reads in `waiting` that may bypass the entries of `set`.
-fn take_spared(
-    waiting: &mut ReadsAwaitingApply,
-    set: &UnappliedWriteKeys,
-) -> Result<ReadBatch, FatalError> {
-    let ReadBatch { parts: bytes, waiters, since } = std::mem::take(&mut waiting.batch);
+fn take_spared(waiting: &mut ConfirmedReads, set: &UnappliedKeys) -> Result<ReadBatch, FatalError> {
+    let ReadBatch { parts: bytes, reply_handles, since } = std::mem::take(&mut waiting.batch);
     let (mut parts, mut spared) = (PartDecoder::bare(&bytes, Vec::new()), ReadBatch::default());
-    for mut waiter in waiters {
+    for mut reply_handle in reply_handles {
         let start = parts.position();
         let part = parts.next().map_err(|error| {
             FatalError(format!("can't decode a read that this node encoded: {error}"))
         })?;
-        let batch = if !waiter.follows_held_back() && part.is_some_and(|it| set.spares(&parts, &it))
+        let batch = if !reply_handle.follows_held_back()
+            && part.is_some_and(|it| set.spares(&parts, &it))
         {
-            waiter.sees(waiting.index.0);
+            reply_handle.sees(waiting.index.0);
             &mut spared
         } else {
-            waiter.hold_back();
+            reply_handle.hold_back();
             &mut waiting.batch
         };
         let part = bytes.get(start..parts.position()).unwrap_or_default();
-        batch.push(|| since, waiter, |out| out.extend_from_slice(part));
+        batch.push(|| since, reply_handle, |out| out.extend_from_slice(part));
     }
     Ok(spared)
 }

@@ -14,30 +14,30 @@ use quorate_env::Mono;
 
 use crate::commands::read::deferred::WorkerThreadReads;
 use crate::commands::read::freshness::StaleReadScheduler;
-use crate::commands::read::overtaking::UnappliedWriteKeysState;
+use crate::commands::read::overtaking::UnappliedKeysState;
 use crate::commands::read::window::ReadRoundLimiter;
 use crate::context::local::ReplicaContext;
-use crate::context::session::{PipelinedWideReadCounter, ReplyHandle};
+use crate::context::session::{ReplyHandle, WideReadCounter};
 
 /// A batch of reads, encoded like the requests in a log entry, with one reply handle for each read.
 #[derive(Debug, Default)]
 pub(crate) struct ReadBatch {
     pub(crate) parts: Vec<u8>,
-    pub(crate) waiters: Vec<ReplyHandle>,
+    pub(crate) reply_handles: Vec<ReplyHandle>,
     pub(crate) since: Mono,
 }
 
 impl ReadBatch {
     /// A batch of one read.
-    pub(super) fn of(waiter: ReplyHandle, part: &[u8], since: Mono) -> Self {
-        Self { parts: part.to_vec(), waiters: vec![waiter], since }
+    pub(super) fn of(reply_handle: ReplyHandle, part: &[u8], since: Mono) -> Self {
+        Self { parts: part.to_vec(), reply_handles: vec![reply_handle], since }
     }
 
     /// Collects the reads that this node was relaying to the leader.
     pub(crate) fn recalled(on: &mut ReplicaContext) -> Self {
         let mut batch = Self::default();
-        for (waiter, part, since) in on.recall_reads() {
-            batch.push(|| since, waiter, |out| out.extend_from_slice(&part));
+        for (reply_handle, part, since) in on.recall_reads() {
+            batch.push(|| since, reply_handle, |out| out.extend_from_slice(&part));
             batch.since = batch.since.min(since);
         }
         batch
@@ -45,30 +45,30 @@ impl ReadBatch {
 
     /// True when the sessions of all reads in the batch have closed.
     pub(super) fn is_abandoned(&self) -> bool {
-        self.waiters.iter().all(ReplyHandle::is_abandoned)
+        self.reply_handles.iter().all(ReplyHandle::is_abandoned)
     }
 
     pub(crate) fn push(
         &mut self,
         now: impl FnOnce() -> Mono,
-        waiter: ReplyHandle,
+        reply_handle: ReplyHandle,
         encode: impl FnOnce(&mut Vec<u8>),
     ) {
         if self.is_empty() {
             self.since = now();
         }
         encode(&mut self.parts);
-        self.waiters.push(waiter);
+        self.reply_handles.push(reply_handle);
     }
 
     pub(super) fn is_empty(&self) -> bool {
-        self.waiters.is_empty()
+        self.reply_handles.is_empty()
     }
 }
 
 /// A member that has requested a read index, and the number of its request.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct ReceivedReadIndexRequest {
+pub(crate) struct ReadIndexWaiter {
     pub(crate) node: NodeId,
     pub(crate) number: u64,
 }
@@ -78,7 +78,7 @@ pub(crate) struct ReceivedReadIndexRequest {
 pub(crate) struct HeartbeatRound {
     pub(crate) number: u64,
     pub(crate) batch: ReadBatch,
-    pub(crate) askers: Vec<ReceivedReadIndexRequest>,
+    pub(crate) askers: Vec<ReadIndexWaiter>,
     pub(crate) started_at: Mono,
 }
 
@@ -95,7 +95,7 @@ pub(crate) struct ReadIndexRequest {
 
 /// Reads whose read index is known, and that wait until this node has applied that index.
 #[derive(Debug)]
-pub(crate) struct ReadsAwaitingApply {
+pub(crate) struct ConfirmedReads {
     pub(crate) index: Index,
     pub(crate) timestamp_ms: u64,
     /// The leader's clock time, which decides whether a key has expired for these reads.
@@ -105,9 +105,9 @@ pub(crate) struct ReadsAwaitingApply {
     pub(super) is_judged: bool,
 }
 
-impl ReadsAwaitingApply {
+impl ConfirmedReads {
     pub(super) fn is_held_back(&self) -> bool {
-        self.batch.waiters.iter().all(ReplyHandle::is_held_back)
+        self.batch.reply_handles.iter().all(ReplyHandle::is_held_back)
     }
 }
 
@@ -128,20 +128,20 @@ pub(crate) struct ReadQueues {
     pub(super) leased_in: Term,
     /// True while a read in `gathering` requires confirmation by a quorum instead of a lease.
     pub(super) strict: bool,
-    pub(crate) askers: Vec<ReceivedReadIndexRequest>,
+    pub(crate) askers: Vec<ReadIndexWaiter>,
     /// The heartbeat rounds in progress, oldest first.
     pub(crate) confirming: VecDeque<HeartbeatRound>,
     pub(crate) questions: VecDeque<ReadIndexRequest>,
     pub(super) window: ReadRoundLimiter,
-    pub(crate) indexed: VecDeque<ReadsAwaitingApply>,
+    pub(crate) indexed: VecDeque<ConfirmedReads>,
     pub(crate) deferred: WorkerThreadReads,
-    pub(super) overtaking: UnappliedWriteKeysState,
+    pub(super) overtaking: UnappliedKeysState,
     /// The number of the latest request to the leader. Numbering starts at a random value in each
     /// process, so that a response to a request from before a restart matches no current request.
     pub(crate) next_question: u64,
     pub(crate) rounds: u64,
     pub(crate) served: u64,
-    pub(crate) views: PipelinedWideReadCounter,
+    pub(crate) views: WideReadCounter,
     /// A buffer that is reused for decoding the arguments of reads.
     pub(crate) spans: Vec<quorate_api::Span>,
     /// Empty batches whose buffers are reused.
@@ -151,7 +151,7 @@ pub(crate) struct ReadQueues {
 impl ReadQueues {
     /// Queues reads that need a heartbeat round because the leader had no valid lease.
     pub(crate) fn gather_leased(&mut self, batch: ReadBatch) {
-        batch.waiters.iter().for_each(ReplyHandle::take_detour);
+        batch.reply_handles.iter().for_each(ReplyHandle::take_detour);
         let strict = !self.gathering.is_empty() && self.strict;
         self.put_back(batch);
         self.strict = strict;
@@ -170,7 +170,7 @@ impl ReadQueues {
         }
         let later = std::mem::take(&mut self.gathering);
         batch.parts.extend_from_slice(&later.parts);
-        batch.waiters.extend(later.waiters);
+        batch.reply_handles.extend(later.reply_handles);
         self.gathering = batch;
         self.strict = true;
     }
@@ -178,7 +178,7 @@ impl ReadQueues {
     pub(crate) fn recycle(&mut self, mut batch: ReadBatch) {
         if batch.parts.capacity() < 1024 * 1024 && self.spare.len() < 4 {
             batch.parts.clear();
-            batch.waiters.clear();
+            batch.reply_handles.clear();
             self.spare.push(batch);
         }
     }
@@ -187,8 +187,7 @@ impl ReadQueues {
     /// unsorted.
     pub(crate) fn index(&mut self, index: Index, now_ms: u64, batch: ReadBatch) {
         if !batch.is_empty() {
-            let reads =
-                ReadsAwaitingApply { index, timestamp_ms: 0, now_ms, batch, is_judged: false };
+            let reads = ConfirmedReads { index, timestamp_ms: 0, now_ms, batch, is_judged: false };
             self.indexed.push_back(reads);
         }
     }
@@ -198,9 +197,8 @@ impl ReadQueues {
         &mut self,
         applied: Index,
         timestamp_ms: u64,
-    ) -> Option<ReadsAwaitingApply> {
-        let ready =
-            |one: &ReadsAwaitingApply| one.index <= applied && one.timestamp_ms <= timestamp_ms;
+    ) -> Option<ConfirmedReads> {
+        let ready = |one: &ConfirmedReads| one.index <= applied && one.timestamp_ms <= timestamp_ms;
         let at = self.indexed.iter().position(ready)?;
         self.indexed.remove(at)
     }
@@ -208,7 +206,7 @@ impl ReadQueues {
     /// Removes and returns the batches in `indexed` for which `fits` returns true.
     pub(super) fn take_indexed(
         &mut self,
-        fits: impl Fn(&ReadsAwaitingApply) -> bool,
+        fits: impl Fn(&ConfirmedReads) -> bool,
     ) -> Vec<ReadBatch> {
         let (taken, kept): (VecDeque<_>, _) = self.indexed.drain(..).partition(fits);
         self.indexed = kept;

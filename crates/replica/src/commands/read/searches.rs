@@ -40,7 +40,7 @@ impl SearchQueue {
     }
 
     pub(super) fn push(&mut self, search: QueuedRead) {
-        let flow = search.batch.waiters.first().expect("a search has a client").flow();
+        let flow = search.batch.reply_handles.first().expect("a search has a client").flow();
         self.arrivals += 1;
         self.turns.push(flow.clone(), COST_MIN, self.arrivals);
         self.waiting.insert(self.arrivals, (flow, search));

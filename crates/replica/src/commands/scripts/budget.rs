@@ -3,10 +3,10 @@
 
 use std::time::Duration;
 
-use quorate_consensus::planted::{self, Planted};
+use quorate_consensus::planted::{self, PlantedBug};
 use quorate_env::{Clock, Mono};
 use quorate_keyspace::Keyspace;
-use quorate_script::Halt;
+use quorate_script::StopReason;
 
 /// The work, in records, that is charged each time Lua checks whether the script may continue.
 /// `CALL_RECORDS` is charged for each command call, on top of the command's own work.
@@ -44,22 +44,26 @@ impl<'a> ScriptBudget<'a> {
     }
 
     /// Charges a command call, and halts the script if its work so far exceeds the budget.
-    pub(crate) fn call(&self, keyspace: &Keyspace) -> Result<(), Halt> {
+    pub(crate) fn call(&self, keyspace: &Keyspace) -> Result<(), StopReason> {
         self.spend(keyspace, CALL_RECORDS)
     }
 
     /// Charges the work since Lua's last periodic check, and halts a script that is over budget.
-    pub(crate) fn question(&mut self, keyspace: &Keyspace) -> Result<(), Halt> {
+    pub(crate) fn question(&mut self, keyspace: &Keyspace) -> Result<(), StopReason> {
         self.spend(keyspace, QUESTION_RECORDS)?;
         // Ignore the time at the first check: the script has done little by then, so any time that
         // has passed was used by other work.
         let is_late = std::mem::replace(&mut self.was_asked, true) && self.clock.now() > self.until;
-        if is_late { Err(Halt::TooLong) } else { Ok(()) }
+        if is_late { Err(StopReason::TooLong) } else { Ok(()) }
     }
 
-    fn spend(&self, keyspace: &Keyspace, records: u64) -> Result<(), Halt> {
+    fn spend(&self, keyspace: &Keyspace, records: u64) -> Result<(), StopReason> {
         keyspace.count_work(records);
         let is_spent = keyspace.spent().records > self.records_max;
-        if is_spent && !planted::is(Planted::NoBudget) { Err(Halt::TooLong) } else { Ok(()) }
+        if is_spent && !planted::is(PlantedBug::NoBudget) {
+            Err(StopReason::TooLong)
+        } else {
+            Ok(())
+        }
     }
 }

@@ -3,11 +3,11 @@
 
 use bytes::Bytes;
 use quorate_api::{Args, CommandId as Id, ErrorCode, Reply, Spec, functions};
-use quorate_consensus::planted::{self, Planted};
-use quorate_engine::{Deferral, EngineError};
+use quorate_consensus::planted::{self, PlantedBug};
+use quorate_engine::{DeferReason, EngineError};
 use quorate_keyspace::StoredCode;
 use quorate_keyspace::functions::Function;
-use quorate_script::{Callee, Flags, Halt, Host, Session};
+use quorate_script::{Callee, Flags, Host, Session, StopReason};
 
 use crate::commands::scripts::node::ScriptNodeInfo;
 
@@ -32,10 +32,7 @@ impl<'a> LuaCodeRef<'a> {
     }
 
     /// Looks up the code. The inner error is the reply for an unknown script or function.
-    pub(crate) fn find(
-        self,
-        stored: StoredCode<'_>,
-    ) -> Result<LuaCodeLookupResult<'a>, EngineError> {
+    pub(crate) fn find(self, stored: StoredCode<'_>) -> Result<CodeLookup<'a>, EngineError> {
         Ok(match self {
             Self::Text(body) => Ok(LuaCode::Sent(body)),
             Self::Sha(sha) => LuaCode::stored(stored.script(sha)?),
@@ -48,7 +45,7 @@ impl<'a> LuaCodeRef<'a> {
 }
 
 /// The Lua code that a lookup has found, or the error reply if the code does not exist.
-pub(crate) type LuaCodeLookupResult<'a> = Result<LuaCode<'a>, Reply>;
+pub(crate) type CodeLookup<'a> = Result<LuaCode<'a>, Reply>;
 
 /// A script or a function that exists.
 #[derive(Debug)]
@@ -70,7 +67,7 @@ pub(crate) struct ScriptKeysAndArgs<'a> {
 
 impl LuaCode<'_> {
     /// Converts the result of an EVALSHA lookup into code, or into a NOSCRIPT error.
-    pub(crate) fn stored(body: Option<Bytes>) -> LuaCodeLookupResult<'static> {
+    pub(crate) fn stored(body: Option<Bytes>) -> CodeLookup<'static> {
         let missing = || Reply::error(ErrorCode::NoScript, "No matching script. Please use EVAL.");
         body.map(LuaCode::Stored).ok_or_else(missing)
     }
@@ -112,7 +109,7 @@ impl LuaCode<'_> {
         ScriptKeysAndArgs { args, keys, on_lane_us }: ScriptKeysAndArgs<'_>,
         library: impl FnOnce(&Function) -> Result<Bytes, EngineError>,
         (node, host): (&ScriptNodeInfo, H),
-    ) -> (Result<Reply, Halt>, H) {
+    ) -> (Result<Reply, StopReason>, H) {
         let (keys, rest) = (args.iter_from(3).take(keys), args.iter_from(3 + keys));
         let function = match self {
             Self::Sent(body) => return lua.run(body, keys, rest, host),
@@ -123,25 +120,25 @@ impl LuaCode<'_> {
         let compiled = &node.shared.libraries;
         let code = || {
             library(function).map_err(|error| match error {
-                EngineError::Deferred(_) => Halt::Cold,
-                error => Halt::Engine(error.to_string()),
+                EngineError::Deferred(_) => StopReason::Cold,
+                error => StopReason::Engine(error.to_string()),
             })
         };
         let name = &*function.name;
-        let sha = if planted::is(Planted::KeptVmRunsOldFunction) { name } else { &function.sha };
+        let sha = if planted::is(PlantedBug::KeptVmRunsOldFunction) { name } else { &function.sha };
         lua.call(Callee { name, sha, compiled }, code, keys, rest, host)
     }
 }
 
 /// Returns the reply for a halted script, or an error if the engine failed or the run is deferred.
-pub(crate) fn reply_to(halt: Halt) -> Result<Reply, EngineError> {
+pub(crate) fn reply_to(halt: StopReason) -> Result<Reply, EngineError> {
     match halt {
-        Halt::Killed => Ok(Reply::err(
+        StopReason::Killed => Ok(Reply::err(
             "Error running script: Script killed by user with SCRIPT KILL. Nothing was changed.",
         )),
-        Halt::Exceeded(error) => Ok(Reply::Error(error)),
-        Halt::Engine(text) => Err(std::io::Error::other(text).into()),
-        Halt::TooLong => Err(Deferral::ScriptTooSlow.into()),
-        Halt::Cold => Err(Deferral::NotInMemory.into()),
+        StopReason::Exceeded(error) => Ok(Reply::Error(error)),
+        StopReason::Engine(text) => Err(std::io::Error::other(text).into()),
+        StopReason::TooLong => Err(DeferReason::ScriptTooSlow.into()),
+        StopReason::Cold => Err(DeferReason::NotInMemory.into()),
     }
 }

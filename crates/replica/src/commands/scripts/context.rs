@@ -4,15 +4,15 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use quorate_api::acl::{Known, ReadableKeys};
-use quorate_api::channels::Inquiry;
+use quorate_api::acl::{ReadableKeys, StoredUser};
+use quorate_api::channels::PubSubQuery;
 use quorate_api::command::{Flags, lookup};
 use quorate_api::limits::{ARGS_MAX, COMMAND_BYTES_MAX, DATABASES, VALUE_BYTES_MAX};
 use quorate_api::namespace::Namespaces;
 use quorate_api::reply::ReplyCause;
 use quorate_api::scope::{Denial, FullScope, is_scoped_by_first_key};
 use quorate_api::{CommandId, ErrorCode, Message, OwnedArgs, Reply, Spec, Topic, TopicKind};
-use quorate_consensus::planted::{self, Planted};
+use quorate_consensus::planted::{self, PlantedBug};
 use quorate_script::Flags as Says;
 
 use crate::commands::scripts::node::ScriptNodeInfo;
@@ -31,13 +31,13 @@ pub(crate) struct ScriptContext {
     pub(crate) full: Option<&'static str>,
     pub(crate) format: u64,
     /// The calling user, if the user's permissions are restricted.
-    pub(crate) user: Option<Arc<Known>>,
+    pub(crate) user: Option<Arc<StoredUser>>,
     /// With shards: the data that the script may use, and the table that assigns keys to scopes.
     pub(crate) scope: Option<(FullScope, Arc<Namespaces>)>,
 }
 
 /// How to handle a script's call of a command.
-pub(crate) enum RedisCallDisposition {
+pub(crate) enum CallAction {
     /// The call is complete, and this is its reply.
     Answered(Reply),
     /// The call accesses a key outside the script's namespace. The whole request fails with this
@@ -48,7 +48,7 @@ pub(crate) enum RedisCallDisposition {
     /// This message must be published once the script has taken effect.
     Message(Message),
     /// The call is a PUBSUB query about subscribers.
-    Inquiry(Inquiry),
+    Inquiry(PubSubQuery),
 }
 
 fn publishes(spec: &Spec) -> bool {
@@ -88,9 +88,9 @@ impl ScriptContext {
     }
 
     /// Validates a script's call of the command `words`, and decides how to handle the call.
-    pub(crate) fn call(&mut self, words: &[Bytes], node: &ScriptNodeInfo) -> RedisCallDisposition {
+    pub(crate) fn call(&mut self, words: &[Bytes], node: &ScriptNodeInfo) -> CallAction {
         match self.find(words) {
-            Err(refusal) => RedisCallDisposition::Answered(refusal),
+            Err(refusal) => CallAction::Answered(refusal),
             Ok(spec) if spec.is_read() || spec.is_write() => {
                 if self.scope.is_some()
                     && let Some(denied) = self.check_scope(spec, words)
@@ -99,35 +99,33 @@ impl ScriptContext {
                 }
                 self.full = self.full.filter(|_| spec.is_read());
                 node.judge_call(self.db, spec, words);
-                RedisCallDisposition::Command(spec)
+                CallAction::Command(spec)
             }
             Ok(spec) if publishes(spec) => {
                 let message = message(spec, words);
                 match message.topic.check_publishing() {
-                    Ok(()) => RedisCallDisposition::Message(message),
-                    Err(why) => RedisCallDisposition::Answered(Reply::err(why)),
+                    Ok(()) => CallAction::Message(message),
+                    Err(why) => CallAction::Answered(Reply::err(why)),
                 }
             }
             Ok(spec) if spec.id == CommandId::Pubsub => {
                 let text =
                     "unknown subcommand or wrong number of arguments for 'PUBSUB' in a script";
-                let inquiry = Inquiry::of(OwnedArgs::new(words).as_args());
-                inquiry.map_or_else(
-                    || RedisCallDisposition::Answered(Reply::err(text)),
-                    RedisCallDisposition::Inquiry,
-                )
+                let pubsub_query = PubSubQuery::of(OwnedArgs::new(words).as_args());
+                pubsub_query
+                    .map_or_else(|| CallAction::Answered(Reply::err(text)), CallAction::Inquiry)
             }
-            Ok(spec) if spec.id == CommandId::Info => RedisCallDisposition::Answered(
-                node.info(words.get(1..).unwrap_or_default(), self.time_us),
-            ),
-            Ok(spec) => RedisCallDisposition::Answered(self.answer(spec, words)),
+            Ok(spec) if spec.id == CommandId::Info => {
+                CallAction::Answered(node.info(words.get(1..).unwrap_or_default(), self.time_us))
+            }
+            Ok(spec) => CallAction::Answered(self.answer(spec, words)),
         }
     }
 
     /// Returns how to handle a call that accesses keys outside the script's slots or namespace, or
     /// `None` if the call is allowed.
     #[inline(never)]
-    fn check_scope(&self, spec: &Spec, words: &[Bytes]) -> Option<RedisCallDisposition> {
+    fn check_scope(&self, spec: &Spec, words: &[Bytes]) -> Option<CallAction> {
         let (scope, namespaces) = self.scope.as_ref()?;
         // Most calls can be admitted without copying their arguments.
         if is_scoped_by_first_key(spec)
@@ -138,9 +136,9 @@ impl ScriptContext {
         }
         let args = OwnedArgs::new(words);
         match namespaces.admit_call(*scope, self.db, spec, args.as_args()).err()? {
-            Denial { reply, aborts_script: false } => Some(RedisCallDisposition::Answered(reply)),
-            _ if planted::is(Planted::ScriptLeavesNamespace) => None,
-            Denial { reply, aborts_script: true } => Some(RedisCallDisposition::Aborted(reply)),
+            Denial { reply, aborts_script: false } => Some(CallAction::Answered(reply)),
+            _ if planted::is(PlantedBug::ScriptLeavesNamespace) => None,
+            Denial { reply, aborts_script: true } => Some(CallAction::Aborted(reply)),
         }
     }
 

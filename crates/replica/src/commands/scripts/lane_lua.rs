@@ -15,9 +15,9 @@ thread_local! {
 
 /// Identifies the Lua VMs of one replica. Clones refer to the same VMs.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct ReplicaLuaVmHandle(Arc<()>);
+pub(crate) struct LuaVmHandle(Arc<()>);
 
-impl ReplicaLuaVmHandle {
+impl LuaVmHandle {
     /// Calls `work` with this thread's VM, or with `None`, which `work` may replace with a new VM.
     pub(crate) fn with<T>(&self, work: impl FnOnce(&mut Option<Interpreter>) -> T) -> T {
         let owner = Arc::downgrade(&self.0);
@@ -40,7 +40,7 @@ mod tests {
 
     #[test]
     fn a_thread_keeps_one_vm_for_each_replica_while_that_exists() {
-        let (one, other) = (ReplicaLuaVmHandle::default(), ReplicaLuaVmHandle::default());
+        let (one, other) = (LuaVmHandle::default(), LuaVmHandle::default());
         one.with(|lua| *lua = Some(Interpreter::new(Limits::default())));
         assert!(other.with(|lua| lua.is_none()));
         assert!(one.with(|lua| lua.is_some()));

@@ -7,20 +7,20 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
-use quorate_api::channels::Inquiry;
-use quorate_api::scope::{Need, Scope};
+use quorate_api::channels::PubSubQuery;
+use quorate_api::scope::{DataAccess, Scope};
 use quorate_api::status::{REDIS_VERSION, ScriptCalls};
-use quorate_api::traffic::{Observed, ScriptRun, Tap};
+use quorate_api::traffic::{ObservedAccess, ScriptRun, Tap};
 use quorate_api::{Args, Call, Consistency, OwnedArgs, Reply, Spec, command};
 use quorate_keyspace::Keyspace;
-use quorate_script::{CompiledLibraries, Flags, Halt, QUESTION_STEPS};
+use quorate_script::{CompiledLibraries, Flags, QUESTION_STEPS, StopReason};
 
 use crate::commands::cross_slot::{
-    CrossSlotStats, ObservedCrossSlotCommand, example, keys_of, name_of_script,
+    CrossSlotCommand, CrossSlotStats, example, keys_of, name_of_script,
 };
 use crate::commands::scripts::code::{LuaCode, LuaCodeRef};
 use crate::commands::scripts::context::ScriptContext;
-use crate::commands::scripts::lane_lua::ReplicaLuaVmHandle;
+use crate::commands::scripts::lane_lua::LuaVmHandle;
 use crate::commands::scripts::running_functions::RunningFunctions;
 use crate::context::listeners::{PubSubQueryFn, SubscriberCounts};
 use crate::context::local::ReplicaContext;
@@ -32,7 +32,7 @@ pub(crate) struct SharedScriptState {
     pub(crate) cross_slots: CrossSlotStats,
     pub(crate) libraries: CompiledLibraries,
     pub(crate) running: RunningFunctions,
-    pub(crate) lane_lua: ReplicaLuaVmHandle,
+    pub(crate) lane_lua: LuaVmHandle,
     pub(crate) tap: Tap,
 }
 
@@ -80,7 +80,7 @@ pub(crate) struct ScriptNodeInfo {
     foreign_keys: RefCell<Vec<Vec<u8>>>,
     /// The scripts that a sharded cluster would reject, each with the number of runs that its
     /// sample represents. Like `calls`, they are published when the run ends.
-    refused: RefCell<Vec<(ObservedCrossSlotCommand, u64)>>,
+    refused: RefCell<Vec<(CrossSlotCommand, u64)>>,
     /// The name and keys of the running script, if command traffic was being monitored when it
     /// started.
     tapped: RefCell<Option<Box<(String, ScriptRun)>>>,
@@ -130,7 +130,7 @@ impl ScriptNodeInfo {
             let args = OwnedArgs::new(words);
             let consistency = Consistency::Configured;
             let call = Call { spec, db, args: args.as_args(), consistency, idempotency: None };
-            self.shared.tap.report(Observed::ScriptCall(name, run, call));
+            self.shared.tap.report(ObservedAccess::ScriptCall(name, run, call));
         }
     }
 
@@ -152,9 +152,9 @@ impl ScriptNodeInfo {
             return None;
         }
         let count = self.shared.cross_slots.sample_script(args.at(1))?;
-        self.scope.set(match Need::of(db, spec, args) {
-            Ok(Need::One(scope)) => Some(scope),
-            Ok(Need::Nothing) => Some(Scope::Root),
+        self.scope.set(match DataAccess::of(db, spec, args) {
+            Ok(DataAccess::One(scope)) => Some(scope),
+            Ok(DataAccess::Nothing) => Some(Scope::Root),
             _ => None,
         });
         Some(count)
@@ -186,7 +186,7 @@ impl ScriptNodeInfo {
             self.shared.cross_slots.on_script_crossed(args.at(1));
             let foreign_keys = self.foreign_keys.take();
             let keys = keys_of(spec, args).chain(foreign_keys.iter().map(Vec::as_slice));
-            let kind = ObservedCrossSlotCommand {
+            let kind = CrossSlotCommand {
                 name: name_of_script(spec, args),
                 last_ms: time_us / 1000,
                 example: example(keys, None),
@@ -199,17 +199,17 @@ impl ScriptNodeInfo {
     /// would for the same amount of work.
     pub(crate) fn inquire(
         &self,
-        inquiry: &Inquiry,
-        mut go_on: impl FnMut() -> Result<(), Halt>,
-    ) -> Result<Reply, Halt> {
+        pubsub_query: &PubSubQuery,
+        mut go_on: impl FnMut() -> Result<(), StopReason>,
+    ) -> Result<Reply, StopReason> {
         let mut halt = None;
-        let reply = (self.inquirer)(inquiry, &mut |more| {
+        let reply = (self.inquirer)(pubsub_query, &mut |more| {
             let steps = self.steps.get().saturating_add(more);
             self.steps.set(steps % QUESTION_STEPS);
             halt = (0..steps / QUESTION_STEPS).try_for_each(|_| go_on()).err();
             halt.is_none().then_some(())
         });
-        reply.ok_or_else(|| halt.unwrap_or(Halt::TooLong))
+        reply.ok_or_else(|| halt.unwrap_or(StopReason::TooLong))
     }
 
     /// Implements INFO for scripts. Omits most fields, because they describe the node's

@@ -7,15 +7,15 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use bytes::Bytes;
 use quorate_api::scope::is_cross_slot;
 use quorate_api::{Args, OwnedArgs, Reply, Spec};
-use quorate_engine::{Deferral, EngineError};
+use quorate_engine::{DeferReason, EngineError};
 use quorate_env::{Clock, Mono};
 use quorate_keyspace::{Budget, Keyspace, Read, StoredCode};
-use quorate_script::{Halt, Host, Interpreter, Limits, LogLevel};
+use quorate_script::{Host, Interpreter, Limits, LogLevel, StopReason};
 
 use crate::commands::propose::trial;
 use crate::commands::scripts::budget::{RECORDS_MAX, ScriptBudget, TIME_MAX};
 use crate::commands::scripts::code::{LuaCodeRef, reply_to};
-use crate::commands::scripts::context::{RedisCallDisposition, ScriptContext};
+use crate::commands::scripts::context::{CallAction, ScriptContext};
 use crate::commands::scripts::node::ScriptNodeInfo;
 use crate::commands::scripts::{ScriptRuntime, limited, limits};
 use crate::context::local::ReplicaContext;
@@ -83,7 +83,7 @@ impl ScriptRuntime {
     ) -> Result<Read, EngineError> {
         let keyspace = on.keyspace();
         if keyspace.spent().records > RECORDS_MAX || on.now().since(since) > TIME_MAX {
-            return Err(Deferral::ScriptTooSlow.into());
+            return Err(DeferReason::ScriptTooSlow.into());
         }
         let state = ScriptReadView {
             read: &|db, spec, args| keyspace.read(budget, now_ms, db, spec, args),
@@ -169,26 +169,26 @@ struct ReadScriptHost<'a> {
 }
 
 impl ReadScriptHost<'_> {
-    fn unless_killed(&self) -> Result<(), Halt> {
+    fn unless_killed(&self) -> Result<(), StopReason> {
         let is_killed = self.killed.is_some_and(|killed| killed.load(Ordering::Relaxed));
-        if is_killed { Err(Halt::Killed) } else { Ok(()) }
+        if is_killed { Err(StopReason::Killed) } else { Ok(()) }
     }
 
-    fn answer(&mut self, words: &[Bytes]) -> Result<Reply, Halt> {
+    fn answer(&mut self, words: &[Bytes]) -> Result<Reply, StopReason> {
         self.unless_killed()?;
         self.budget.as_ref().map_or(Ok(()), |(keyspace, budget)| budget.call(keyspace))?;
         let node = self.node;
         let spec = match self.around.call(words, node) {
-            RedisCallDisposition::Answered(reply) => return Ok(reply),
-            RedisCallDisposition::Aborted(reply) => {
+            CallAction::Answered(reply) => return Ok(reply),
+            CallAction::Aborted(reply) => {
                 self.why = Some(Ok(Read::Reply(reply)));
-                return Err(Halt::Killed);
+                return Err(StopReason::Killed);
             }
-            RedisCallDisposition::Command(spec) => spec,
-            RedisCallDisposition::Inquiry(inquiry) => {
-                return node.inquire(&inquiry, || self.go_on());
+            CallAction::Command(spec) => spec,
+            CallAction::Inquiry(pubsub_query) => {
+                return node.inquire(&pubsub_query, || self.go_on());
             }
-            RedisCallDisposition::Message(_) => {
+            CallAction::Message(_) => {
                 unreachable!("a script that only reads publishes nothing")
             }
         };
@@ -200,14 +200,14 @@ impl ReadScriptHost<'_> {
             }
             other => {
                 self.why = Some(other);
-                Err(Halt::Killed)
+                Err(StopReason::Killed)
             }
         }
     }
 }
 
 impl Host for ReadScriptHost<'_> {
-    fn call(&mut self, words: &[Bytes]) -> Result<Reply, Halt> {
+    fn call(&mut self, words: &[Bytes]) -> Result<Reply, StopReason> {
         let reply = self.answer(words)?;
         self.node.note(words, &reply);
         Ok(self.around.hide_key_names(words, reply))
@@ -217,7 +217,7 @@ impl Host for ReadScriptHost<'_> {
         self.around.may(words)
     }
 
-    fn go_on(&mut self) -> Result<(), Halt> {
+    fn go_on(&mut self) -> Result<(), StopReason> {
         self.unless_killed()?;
         self.budget.as_mut().map_or(Ok(()), |(keyspace, budget)| budget.question(keyspace))
     }

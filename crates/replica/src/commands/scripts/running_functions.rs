@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_api::Args;
-use quorate_api::functions::Running;
+use quorate_api::functions::RunningFunction;
 
 /// Limits on the recorded arguments of a command, and on the bytes of each, as in Redis' slow log.
 const ARGS_MAX: usize = 32;
@@ -45,8 +45,8 @@ impl RunningFunctions {
         RunningFunctionGuard(self, call)
     }
 
-    pub(crate) fn oldest(&self, now_us: u64) -> Option<Running> {
-        self.lock().first().map(|call| Running {
+    pub(crate) fn oldest(&self, now_us: u64) -> Option<RunningFunction> {
+        self.lock().first().map(|call| RunningFunction {
             name: call.name.clone(),
             command: call.command.clone(),
             duration: Duration::from_micros(now_us.saturating_sub(call.since_us)),

@@ -4,14 +4,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use quorate_api::buffers::{Account, Charge, Consumer, Pool};
-use quorate_api::delivery::{Presence, RemoteAnswer};
+use quorate_api::delivery::{ClientPresence, PresenceReply};
 use quorate_api::{Answer, Reply};
 use quorate_consensus::{Index, NodeId};
 use quorate_env::Mono;
 
 use crate::commands::read::followers::BlockedReads;
-use crate::context::session::{ReplyHandle, SharedSessionState};
-use crate::encoding::frames::tickets::BlockedClientRegistrationEpoch;
+use crate::context::session::{ReplyHandle, SharedSession};
+use crate::encoding::frames::tickets::RegistrationEpoch;
 
 /// The memory limit for one blocked command, which is stored on two nodes and shares a log entry
 /// with other commands.
@@ -30,16 +30,16 @@ fn weight(bytes: usize, keys: usize) -> usize {
 
 /// The progress of registering this node's blocked commands with a leader.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) enum LeaderRegistrationState {
+pub(super) enum RegistrationState {
     /// No leader has this node's blocked commands, as far as this node knows.
     #[default]
     Away,
     /// This leader has asked for the blocked commands. This node registers them once it has applied
     /// `index`.
-    Called { leader: NodeId, epoch: BlockedClientRegistrationEpoch, index: Index },
+    Called { leader: NodeId, epoch: RegistrationEpoch, index: Index },
     /// The blocked commands are registered with this leader, and each new one is sent to it
     /// immediately.
-    With { leader: NodeId, epoch: BlockedClientRegistrationEpoch },
+    With { leader: NodeId, epoch: RegistrationEpoch },
 }
 
 /// Why a blocked client's wait ends without an element.
@@ -86,15 +86,15 @@ pub(super) enum BlockedClientState {
 /// A leader's check whether a blocked client is connected, which this member has passed on to the
 /// router on the client's node.
 #[derive(Debug)]
-pub(super) struct RelayedLivenessProbe {
+pub(super) struct RelayedProbe {
     pub(super) leader: NodeId,
-    pub(super) epoch: BlockedClientRegistrationEpoch,
-    pub(super) answer: RemoteAnswer,
+    pub(super) epoch: RegistrationEpoch,
+    pub(super) answer: PresenceReply,
 }
 
 #[derive(Debug)]
 struct BlockedClient {
-    waiter: ReplyHandle,
+    reply_handle: ReplyHandle,
     part: Vec<u8>,
     until: Option<Mono>,
     state: BlockedClientState,
@@ -108,8 +108,8 @@ pub(crate) struct BlockedClients {
     deadlines: BTreeSet<(Mono, u64)>,
     /// The IDs of the blocked commands in the state `Withdrawing`.
     withdrawing: BTreeSet<u64>,
-    pub(super) remote_checks: BTreeMap<u64, RelayedLivenessProbe>,
-    pub(super) stage: LeaderRegistrationState,
+    pub(super) remote_checks: BTreeMap<u64, RelayedProbe>,
+    pub(super) stage: RegistrationState,
     /// Blocked reads of streams. They remove nothing, so they are not registered with the leader.
     pub(crate) followers: BlockedReads,
     asked_at: Option<Mono>,
@@ -124,9 +124,9 @@ impl BlockedClients {
     }
 
     /// True if a leader may pop, or may have popped, an element for a blocked command of the
-    /// session `pipeline`.
-    pub(crate) fn may_be_served(&self, pipeline: &SharedSessionState) -> bool {
-        pipeline.tickets().into_iter().any(|ticket| self.is_registered(ticket))
+    /// session `shared_session`.
+    pub(crate) fn may_be_served(&self, shared_session: &SharedSession) -> bool {
+        shared_session.tickets().into_iter().any(|ticket| self.is_registered(ticket))
     }
 
     /// True when no client of this node waits in a blocking write, such as BLPOP.
@@ -154,7 +154,7 @@ impl BlockedClients {
     pub(super) fn enter(
         &mut self,
         ticket: u64,
-        waiter: ReplyHandle,
+        reply_handle: ReplyHandle,
         part: &[u8],
         keys: usize,
         until: Option<Mono>,
@@ -162,8 +162,13 @@ impl BlockedClients {
         let _load = self.put(part.len(), keys);
         self.deadlines.extend(until.map(|until| (until, ticket)));
         let part = part.to_vec();
-        let client =
-            BlockedClient { waiter, part, until, state: BlockedClientState::Unregistered, _load };
+        let client = BlockedClient {
+            reply_handle,
+            part,
+            until,
+            state: BlockedClientState::Unregistered,
+            _load,
+        };
         self.all.insert(ticket, client);
     }
 
@@ -174,7 +179,7 @@ impl BlockedClients {
         }
         self.withdrawing.remove(&ticket);
         self.remote_checks.remove(&ticket);
-        Some(client.waiter)
+        Some(client.reply_handle)
     }
 
     /// The IDs (tickets) of all blocked commands, the oldest first.
@@ -193,8 +198,10 @@ impl BlockedClients {
     }
 
     /// Checks whether the client of the blocked command `ticket` is connected.
-    pub(super) fn presence(&self, ticket: u64) -> Presence {
-        self.all.get(&ticket).map_or(Presence::Known(false), |client| client.waiter.presence())
+    pub(super) fn presence(&self, ticket: u64) -> ClientPresence {
+        self.all
+            .get(&ticket)
+            .map_or(ClientPresence::Known(false), |client| client.reply_handle.presence())
     }
 
     /// Returns whether a leader may have retried the blocked command `ticket`.
@@ -274,7 +281,7 @@ impl BlockedClients {
             let BlockedClientState::Withdrawing { how, since, .. } = client.state else {
                 return None;
             };
-            Some((*ticket, how, since, &client.waiter))
+            Some((*ticket, how, since, &client.reply_handle))
         })
     }
 
@@ -287,7 +294,9 @@ impl BlockedClients {
 
     /// Returns the blocked commands in the state `Withdrawing` for which `has_timed_out` is true.
     pub(super) fn undecided(&self, has_timed_out: impl Fn(&ReplyHandle, Mono) -> bool) -> Vec<u64> {
-        let late = self.withdrawals().filter(|(_, _, since, waiter)| has_timed_out(waiter, *since));
+        let late = self
+            .withdrawals()
+            .filter(|(_, _, since, reply_handle)| has_timed_out(reply_handle, *since));
         late.map(|(ticket, ..)| ticket).collect()
     }
 
@@ -295,7 +304,7 @@ impl BlockedClients {
     /// registering its blocked commands.
     pub(super) fn asks_again(&mut self, now: Mono) -> bool {
         let waits = |at: Mono| now.since(at) < ASK_PAUSE;
-        if self.stage != LeaderRegistrationState::Away || self.asked_at.is_some_and(waits) {
+        if self.stage != RegistrationState::Away || self.asked_at.is_some_and(waits) {
             return false;
         }
         self.asked_at = Some(now);

@@ -4,11 +4,11 @@ use bytes::Bytes;
 use quorate_consensus::codec::{DecodeError, WireReader};
 use quorate_consensus::{NodeId, ReplicationProgress};
 
-use super::Tickets;
-use super::clients::{BlockedClients, LeaderRegistrationState};
+use super::BlockedCommands;
+use super::clients::{BlockedClients, RegistrationState};
 use super::queue::BlockedCommandQueue;
 use crate::context::local::ReplicaContext;
-use crate::encoding::frames::tickets::{BlockedClientRegistrationEpoch, BlockedCommandMessage};
+use crate::encoding::frames::tickets::{BlockedCommandMessage, RegistrationEpoch};
 
 /// Decodes a list of blocked commands, each preceded by its ID: `(ticket | command)*`.
 fn read_tickets(tickets: Bytes) -> Result<Vec<(u64, Bytes)>, DecodeError> {
@@ -20,7 +20,7 @@ fn read_tickets(tickets: Bytes) -> Result<Vec<(u64, Bytes)>, DecodeError> {
     Ok(all)
 }
 
-impl Tickets<'_> {
+impl BlockedCommands<'_> {
     /// Asks `node` to register its blocked commands under a new epoch, which cancels its earlier
     /// registrations.
     pub(crate) fn call_for_tickets(&mut self, node: NodeId) {
@@ -41,7 +41,7 @@ impl Tickets<'_> {
     pub(super) fn tickets_handed_in(
         &mut self,
         from: NodeId,
-        epoch: BlockedClientRegistrationEpoch,
+        epoch: RegistrationEpoch,
         tickets: Bytes,
     ) {
         let Some(queue) = self.queue.as_mut().filter(|it| it.is_current(from, epoch)) else {
@@ -65,12 +65,7 @@ impl Tickets<'_> {
 
     /// Drops the blocked command `ticket`, whose client no longer waits, and tells the client's
     /// node the log index after which no entry retries the command.
-    pub(super) fn forget_ticket(
-        &mut self,
-        from: NodeId,
-        epoch: BlockedClientRegistrationEpoch,
-        ticket: u64,
-    ) {
+    pub(super) fn forget_ticket(&mut self, from: NodeId, epoch: RegistrationEpoch, ticket: u64) {
         let Some(queue) = self.queue.as_mut().filter(|it| it.is_current(from, epoch)) else {
             return;
         };
@@ -91,11 +86,11 @@ impl Tickets<'_> {
         if let Some(queue) = &mut self.queue {
             queue.forget_node(node, self.on.machine.keyspace_mut());
         }
-        if let LeaderRegistrationState::Called { leader, .. }
-        | LeaderRegistrationState::With { leader, .. } = self.clients.stage
+        if let RegistrationState::Called { leader, .. } | RegistrationState::With { leader, .. } =
+            self.clients.stage
             && leader == node
         {
-            self.clients.stage = LeaderRegistrationState::Away;
+            self.clients.stage = RegistrationState::Away;
         }
     }
 }

@@ -3,33 +3,31 @@
 use std::pin::Pin;
 use std::task::{Context, Poll};
 
-use quorate_api::delivery::Presence;
+use quorate_api::delivery::ClientPresence;
 use quorate_api::{Answer, Error, Reply};
 use quorate_consensus::codec::{put_bytes, put_varint};
-use quorate_consensus::planted::{self, Planted};
+use quorate_consensus::planted::{self, PlantedBug};
 use quorate_consensus::{Index, NodeId};
 use quorate_env::Mono;
 use quorate_keyspace::{awaited_keys, blocked_on};
 
-use super::Tickets;
-use super::clients::{
-    BlockedClientState, LeaderRegistrationState, RelayedLivenessProbe, UnblockReason,
-};
+use super::BlockedCommands;
+use super::clients::{BlockedClientState, RegistrationState, RelayedProbe, UnblockReason};
 use crate::context::availability::shutting_down;
-use crate::context::session::{ReplyHandle, SharedSessionState};
+use crate::context::session::{ReplyHandle, SharedSession};
 use crate::encoding::entry::{self, Part};
-use crate::encoding::frames::tickets::{BlockedClientRegistrationEpoch, BlockedCommandMessage};
+use crate::encoding::frames::tickets::{BlockedCommandMessage, RegistrationEpoch};
 use crate::state::rights;
 
 /// The approximate size limit for a frame that registers blocked commands with the leader.
 const FRAME_BYTES: usize = 256 * 1024;
 
-impl Tickets<'_> {
-    /// Blocks the client of `waiter`, whose command has found no element. `part` is the command's
-    /// encoding in the log.
-    pub(super) fn begin_to_wait(&mut self, waiter: ReplyHandle, ticket: u64, part: &[u8]) {
+impl BlockedCommands<'_> {
+    /// Blocks the client of `reply_handle`, whose command has found no element. `part` is the
+    /// command's encoding in the log.
+    pub(super) fn begin_to_wait(&mut self, reply_handle: ReplyHandle, ticket: u64, part: &[u8]) {
         if self.on.availability.is_draining {
-            return self.on.answer(waiter, Err(shutting_down()));
+            return self.on.answer(reply_handle, Err(shutting_down()));
         }
         let blocked_on = entry::check_waiting(part).ok().and_then(|(parts, command)| {
             let (spec, args) = (command.spec, parts.args(&command));
@@ -37,23 +35,23 @@ impl Tickets<'_> {
             Some((blocked_on(spec, args)?.patience, args.payload_bytes(), keys))
         });
         let Some((patience, bytes, keys)) = blocked_on else {
-            return self.on.answer(waiter, Ok(Reply::NilArray));
+            return self.on.answer(reply_handle, Ok(Reply::NilArray));
         };
         // Check the memory limit for blocked commands again: commands that arrived together all
         // passed the check before any of them was counted.
         if let Some(refusal) = self.clients.refusal(bytes, keys) {
-            return self.on.answer(waiter, refusal);
+            return self.on.answer(reply_handle, refusal);
         }
         let until = patience.ends(self.on.now().0).map(Mono);
         // If the client has disconnected, the waiter is simply dropped.
-        if !waiter.wait_under(ticket) {
+        if !reply_handle.wait_under(ticket) {
             return;
         }
-        self.clients.enter(ticket, waiter, part, keys, until);
+        self.clients.enter(ticket, reply_handle, part, keys, until);
         match self.clients.stage {
-            LeaderRegistrationState::Away => self.ask_for_call(),
-            LeaderRegistrationState::Called { .. } => {}
-            LeaderRegistrationState::With { .. } => self.hand_in(vec![ticket]),
+            RegistrationState::Away => self.ask_for_call(),
+            RegistrationState::Called { .. } => {}
+            RegistrationState::With { .. } => self.hand_in(vec![ticket]),
         }
     }
 
@@ -69,31 +67,21 @@ impl Tickets<'_> {
 
     /// Handles the leader's request to register all blocked commands. The leader has dropped this
     /// node's earlier registrations, and all retries of those commands are at or before `index`.
-    pub(super) fn called(
-        &mut self,
-        leader: NodeId,
-        epoch: BlockedClientRegistrationEpoch,
-        index: Index,
-    ) {
+    pub(super) fn called(&mut self, leader: NodeId, epoch: RegistrationEpoch, index: Index) {
         // Accept a later term too, because this node may not have learned of that term yet.
         if epoch.term >= self.on.term() {
-            self.clients.stage = LeaderRegistrationState::Called { leader, epoch, index };
+            self.clients.stage = RegistrationState::Called { leader, epoch, index };
             self.on.wake();
         }
     }
 
     /// Checks whether the client of the blocked command `ticket` is connected, because `leader` is
     /// about to pop an element for that client.
-    pub(super) fn answer_probe(
-        &mut self,
-        leader: NodeId,
-        epoch: BlockedClientRegistrationEpoch,
-        ticket: u64,
-    ) {
+    pub(super) fn answer_probe(&mut self, leader: NodeId, epoch: RegistrationEpoch, ticket: u64) {
         match self.clients.presence(ticket) {
-            Presence::Known(is_present) => self.report((leader, epoch), ticket, is_present),
-            Presence::Asked(answer) => {
-                let probe = RelayedLivenessProbe { leader, epoch, answer };
+            ClientPresence::Known(is_present) => self.report((leader, epoch), ticket, is_present),
+            ClientPresence::Asked(answer) => {
+                let probe = RelayedProbe { leader, epoch, answer };
                 self.clients.remote_checks.insert(ticket, probe);
             }
         }
@@ -103,7 +91,7 @@ impl Tickets<'_> {
     /// client has disconnected, this node responds by withdrawing the command.
     fn report(
         &mut self,
-        (leader, epoch): (NodeId, BlockedClientRegistrationEpoch),
+        (leader, epoch): (NodeId, RegistrationEpoch),
         ticket: u64,
         is_present: bool,
     ) {
@@ -134,8 +122,8 @@ impl Tickets<'_> {
             answered.push(((check.leader, check.epoch), *ticket, answer.unwrap_or(false)));
             false
         });
-        for &(asker, ticket, is_present) in &answered {
-            self.report(asker, ticket, is_present);
+        for &(index_waiter, ticket, is_present) in &answered {
+            self.report(index_waiter, ticket, is_present);
         }
         self.advance_stage() || !answered.is_empty()
     }
@@ -143,13 +131,13 @@ impl Tickets<'_> {
     fn advance_stage(&mut self) -> bool {
         let (applied, term) = (self.on.applied(), self.on.term());
         match self.clients.stage {
-            LeaderRegistrationState::Called { leader, epoch, index } if epoch.term >= term => {
+            RegistrationState::Called { leader, epoch, index } if epoch.term >= term => {
                 let is_early = applied < index;
-                let is_early = is_early && !planted::is(Planted::TicketsHandedInEarly);
+                let is_early = is_early && !planted::is(PlantedBug::TicketsHandedInEarly);
                 if is_early {
                     return false;
                 }
-                self.clients.stage = LeaderRegistrationState::With { leader, epoch };
+                self.clients.stage = RegistrationState::With { leader, epoch };
                 // All retries under the earlier registration are applied, so reply to the commands
                 // whose waits have ended instead of registering them again.
                 for (ticket, how) in self.clients.unregister_all() {
@@ -159,16 +147,15 @@ impl Tickets<'_> {
                 self.hand_in(all);
                 true
             }
-            LeaderRegistrationState::Called { epoch, .. }
-            | LeaderRegistrationState::With { epoch, .. }
+            RegistrationState::Called { epoch, .. } | RegistrationState::With { epoch, .. }
                 if epoch.term < term =>
             {
-                self.clients.stage = LeaderRegistrationState::Away;
+                self.clients.stage = RegistrationState::Away;
                 false
             }
-            LeaderRegistrationState::Called { .. }
-            | LeaderRegistrationState::With { .. }
-            | LeaderRegistrationState::Away => {
+            RegistrationState::Called { .. }
+            | RegistrationState::With { .. }
+            | RegistrationState::Away => {
                 let over = self.clients.withdrawn(applied);
                 let any = !over.is_empty();
                 over.into_iter().for_each(|(ticket, how)| self.release(ticket, how));
@@ -181,7 +168,7 @@ impl Tickets<'_> {
     fn hand_in(&mut self, tickets: Vec<u64>) {
         let mut tickets = tickets.into_iter().peekable();
         while tickets.peek().is_some() {
-            let LeaderRegistrationState::With { leader, epoch } = self.clients.stage else {
+            let RegistrationState::With { leader, epoch } = self.clients.stage else {
                 return;
             };
             let mut bytes = Vec::new();
@@ -194,7 +181,7 @@ impl Tickets<'_> {
                 }
             }
             if !self.say(leader, BlockedCommandMessage::HandIn { epoch, tickets: bytes.into() }) {
-                self.clients.stage = LeaderRegistrationState::Away;
+                self.clients.stage = RegistrationState::Away;
             }
         }
     }
@@ -209,7 +196,9 @@ impl Tickets<'_> {
         for ticket in self.clients.take_overdue(now) {
             self.end_wait(ticket, UnblockReason::TimeOut);
         }
-        for ticket in self.clients.undecided(|waiter, since| !self.on.awaits_pop(waiter, since)) {
+        for ticket in
+            self.clients.undecided(|reply_handle, since| !self.on.awaits_pop(reply_handle, since))
+        {
             let unknown =
                 "no leader confirmed in time whether this blocking command consumed an element";
             self.settle_wait(ticket, Err(Error::unknown(unknown)));
@@ -217,9 +206,9 @@ impl Tickets<'_> {
         self.ask_for_call();
     }
 
-    /// Ends the blocking commands of the session `pipeline`.
-    pub(crate) fn end_waits_of(&mut self, pipeline: &SharedSessionState, how: UnblockReason) {
-        for ticket in pipeline.tickets() {
+    /// Ends the blocking commands of the session `shared_session`.
+    pub(crate) fn end_waits_of(&mut self, shared_session: &SharedSession, how: UnblockReason) {
+        for ticket in shared_session.tickets() {
             self.end_wait(ticket, how);
         }
     }
@@ -256,10 +245,10 @@ impl Tickets<'_> {
             }
             Some(BlockedClientState::Withdrawing { .. }) | None => return,
         }
-        if let LeaderRegistrationState::With { leader, epoch } = self.clients.stage
+        if let RegistrationState::With { leader, epoch } = self.clients.stage
             && !self.say(leader, BlockedCommandMessage::Back { epoch, ticket })
         {
-            self.clients.stage = LeaderRegistrationState::Away;
+            self.clients.stage = RegistrationState::Away;
         }
         self.on.wake();
     }
@@ -283,9 +272,9 @@ impl Tickets<'_> {
     }
 
     pub(super) fn settle_wait(&mut self, ticket: u64, answer: Answer) {
-        if let Some(waiter) = self.clients.leave(ticket) {
-            waiter.wait_no_more(ticket);
-            self.on.answer(waiter, answer);
+        if let Some(reply_handle) = self.clients.leave(ticket) {
+            reply_handle.wait_no_more(ticket);
+            self.on.answer(reply_handle, answer);
         }
     }
 

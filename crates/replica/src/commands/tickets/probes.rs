@@ -13,14 +13,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_consensus::NodeId;
-use quorate_consensus::planted::{self, Planted};
+use quorate_consensus::planted::{self, PlantedBug};
 use quorate_env::Mono;
 
 use super::queue::BlockedCommandQueue;
-use super::waiting::BlockedCommandRetryState;
+use super::waiting::RetryState;
 use crate::commands::propose::Proposer;
 use crate::context::local::ReplicaContext;
-use crate::encoding::frames::tickets::{BlockedClientRegistrationEpoch, BlockedCommandMessage};
+use crate::encoding::frames::tickets::{BlockedCommandMessage, RegistrationEpoch};
 
 /// How long the leader may delay an entry until a nearby node confirms that its blocked client is
 /// connected. The limit is higher if commits are slow.
@@ -40,13 +40,13 @@ const LOST_PROBE_TIMEOUTS: u32 = 5;
 /// The leader's checks (probes) of whether blocked clients are connected. A blocked command has at
 /// most one unanswered probe.
 #[derive(Debug, Default)]
-pub(super) struct BlockedClientLivenessProbes {
+pub(super) struct LivenessProbes {
     /// The node and the send time of each unanswered probe, by the ID of the blocked command.
     unanswered: BTreeMap<u64, (NodeId, Mono)>,
     /// The blocked commands whose clients are confirmed as connected, and that may be retried once
     /// without another probe.
     pub(super) confirmed: BTreeSet<u64>,
-    delays: BTreeMap<NodeId, LivenessProbeLatency>,
+    delays: BTreeMap<NodeId, ProbeLatency>,
     /// The shorter of the two latest commit latencies, so that one slow fsync does not change how
     /// long the leader waits for probes.
     commit_time: Duration,
@@ -54,13 +54,13 @@ pub(super) struct BlockedClientLivenessProbes {
 }
 
 #[derive(Debug, Default)]
-struct LivenessProbeLatency {
+struct ProbeLatency {
     average: Duration,
     /// The send time of the last measured probe. All probes for one entry count as one measurement.
     measured: Mono,
 }
 
-impl BlockedClientLivenessProbes {
+impl LivenessProbes {
     pub(super) fn forget(&mut self, ticket: u64) {
         self.unanswered.remove(&ticket);
         self.confirmed.remove(&ticket);
@@ -109,7 +109,7 @@ impl Proposer<'_> {
             let Some(of_ticket) = waiting.tickets.get(&ticket) else { continue };
             let (node, reservations) = (of_ticket.node, of_ticket.reservations);
             let Some(&epoch) = epochs.get(&node) else { continue };
-            if planted::is(Planted::PopsUnconfirmed) {
+            if planted::is(PlantedBug::PopsUnconfirmed) {
                 probes.confirmed.insert(ticket);
             }
             if probes.confirmed.contains(&ticket) {
@@ -139,10 +139,8 @@ impl Proposer<'_> {
             let turn = self.queue.waiting.tickets.get(&ticket).map(|it| it.turn);
             if age >= LOST_PROBE_TIMEOUTS * self.on.election_timeout() {
                 nodes.insert(node);
-            } else if age >= self.on.election_timeout()
-                && turn == Some(BlockedCommandRetryState::Reserved)
-            {
-                self.queue.set_turn(ticket, BlockedCommandRetryState::Unreachable);
+            } else if age >= self.on.election_timeout() && turn == Some(RetryState::Reserved) {
+                self.queue.set_turn(ticket, RetryState::Unreachable);
             }
         }
         nodes.into_iter().for_each(|node| self.tickets().call_for_tickets(node));
@@ -155,7 +153,7 @@ impl BlockedCommandQueue {
         &mut self,
         on: &ReplicaContext,
         from: NodeId,
-        epoch: BlockedClientRegistrationEpoch,
+        epoch: RegistrationEpoch,
         ticket: u64,
     ) {
         let turn = self.waiting.tickets.get(&ticket).map(|it| it.turn);
@@ -163,11 +161,8 @@ impl BlockedCommandQueue {
         if let Some((_, sent_at)) = self.probes.unanswered.remove(&ticket) {
             self.probes.record_delay(from, sent_at, on.now());
         }
-        if matches!(
-            turn,
-            BlockedCommandRetryState::Reserved | BlockedCommandRetryState::Unreachable
-        ) {
-            self.set_turn(ticket, BlockedCommandRetryState::Free);
+        if matches!(turn, RetryState::Reserved | RetryState::Unreachable) {
+            self.set_turn(ticket, RetryState::Free);
             if self.waiting.heard(ticket).is_none() {
                 return;
             }
@@ -193,17 +188,17 @@ impl BlockedCommandQueue {
         for &ticket in tickets {
             if self.probes.unanswered.contains_key(&ticket) {
                 self.ready.remove(&ticket);
-                self.set_turn(ticket, BlockedCommandRetryState::Reserved);
+                self.set_turn(ticket, RetryState::Reserved);
             } else if !self.ready.contains(&ticket) {
                 self.probes.confirmed.remove(&ticket);
             }
         }
     }
 
-    fn set_turn(&mut self, ticket: u64, turn: BlockedCommandRetryState) {
+    fn set_turn(&mut self, ticket: u64, turn: RetryState) {
         if let Some(of_ticket) = Arc::make_mut(&mut self.waiting).tickets.get_mut(&ticket) {
             of_ticket.turn = turn;
-            of_ticket.reservations += u32::from(turn == BlockedCommandRetryState::Reserved);
+            of_ticket.reservations += u32::from(turn == RetryState::Reserved);
             self.stirred.extend(of_ticket.keys.iter().cloned());
         }
     }

@@ -4,16 +4,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use quorate_api::limits::ENTRY_BYTES_TARGET;
-use quorate_consensus::planted::{self, Planted};
+use quorate_consensus::planted::{self, PlantedBug};
 use quorate_consensus::{NodeId, Term};
 use quorate_keyspace::{AwaitedKind, BlockedOn, Change, Keyspace, awaited_keys, blocked_on};
 
-use crate::commands::tickets::probes::BlockedClientLivenessProbes;
+use crate::commands::tickets::probes::LivenessProbes;
 use crate::commands::tickets::waiting::{
-    AwaitedKey, BlockedCommandIndex, BlockedCommandRecord, BlockedCommandRetryState,
+    AwaitedKey, BlockedCommand, BlockedCommandIndex, RetryState,
 };
 use crate::encoding::entry::{self, EntryDecodeError, WorkEstimate};
-use crate::encoding::frames::tickets::BlockedClientRegistrationEpoch;
+use crate::encoding::frames::tickets::RegistrationEpoch;
 
 /// The most attempts (retries of blocked commands) in one log entry.
 pub(crate) const ATTEMPTS_MAX: usize = 4 * 1024;
@@ -77,9 +77,9 @@ pub(crate) struct BlockedCommandQueue {
     /// forever.
     pub(crate) carries_none: bool,
     /// The current registration epoch of each node.
-    pub(super) epochs: BTreeMap<NodeId, BlockedClientRegistrationEpoch>,
+    pub(super) epochs: BTreeMap<NodeId, RegistrationEpoch>,
     last_epoch: u64,
-    pub(super) probes: BlockedClientLivenessProbes,
+    pub(super) probes: LivenessProbes,
 }
 
 impl BlockedCommandQueue {
@@ -90,16 +90,16 @@ impl BlockedCommandQueue {
         node: NodeId,
         term: Term,
         keyspace: &mut Keyspace,
-    ) -> BlockedClientRegistrationEpoch {
+    ) -> RegistrationEpoch {
         self.forget_node(node, keyspace);
         self.last_epoch += 1;
-        let epoch = BlockedClientRegistrationEpoch { term, number: self.last_epoch };
+        let epoch = RegistrationEpoch { term, number: self.last_epoch };
         self.epochs.insert(node, epoch);
         epoch
     }
 
     /// True when `epoch` is the current registration epoch of `node`.
-    pub(crate) fn is_current(&self, node: NodeId, epoch: BlockedClientRegistrationEpoch) -> bool {
+    pub(crate) fn is_current(&self, node: NodeId, epoch: RegistrationEpoch) -> bool {
         self.epochs.get(&node) == Some(&epoch)
     }
 
@@ -120,7 +120,7 @@ impl BlockedCommandQueue {
         if silent == self.waiting.silent {
             return;
         }
-        let is_heard = |it: &BlockedCommandRecord| !silent.contains(&it.node);
+        let is_heard = |it: &BlockedCommand| !silent.contains(&it.node);
         self.ready.retain(|ticket| self.waiting.tickets.get(ticket).is_some_and(is_heard));
         self.probes.confirmed.retain(|it| self.waiting.tickets.get(it).is_some_and(is_heard));
         self.stirred.extend(self.waiting.places.keys().cloned());
@@ -161,12 +161,12 @@ impl BlockedCommandQueue {
             // An element may have arrived since the command found nothing.
             self.stirred.insert(place.clone());
         }
-        let ticket_of = BlockedCommandRecord {
+        let ticket_of = BlockedCommand {
             node,
             part: part.to_vec(),
             keys,
             most,
-            turn: BlockedCommandRetryState::Free,
+            turn: RetryState::Free,
             reservations: 0,
             may_miss: false,
             goes_first: false,
@@ -178,7 +178,7 @@ impl BlockedCommandQueue {
     /// Removes a blocked command from the queue, and stops watching its keys.
     pub(crate) fn leave(&mut self, ticket: u64, keyspace: &mut Keyspace) {
         let BlockedCommandIndex { tickets, places, .. } = Arc::make_mut(&mut self.waiting);
-        let Some(BlockedCommandRecord { keys, .. }) = tickets.remove(&ticket) else { return };
+        let Some(BlockedCommand { keys, .. }) = tickets.remove(&ticket) else { return };
         self.ready.remove(&ticket);
         self.probes.forget(ticket);
         for place in keys {
@@ -200,7 +200,7 @@ impl BlockedCommandQueue {
     /// True when a retry of the blocked command `ticket` is in progress, so that its outcome is not
     /// known yet.
     pub(crate) fn is_attempted(&self, ticket: u64) -> bool {
-        self.waiting.tickets.get(&ticket).is_some_and(BlockedCommandRecord::is_attempted)
+        self.waiting.tickets.get(&ticket).is_some_and(BlockedCommand::is_attempted)
     }
 
     /// Marks the changed keys at which commands wait, so that they are checked for new elements.
@@ -275,7 +275,7 @@ impl BlockedCommandQueue {
                 continue;
             }
             left = left.saturating_sub(of_ticket.most);
-            if of_ticket.turn == BlockedCommandRetryState::Free {
+            if of_ticket.turn == RetryState::Free {
                 self.ready.insert(*ticket);
             }
         }
@@ -291,7 +291,7 @@ impl BlockedCommandQueue {
             let Some(of_ticket) = Arc::make_mut(&mut self.waiting).tickets.get_mut(&ticket) else {
                 continue;
             };
-            (of_ticket.turn, of_ticket.may_miss) = (BlockedCommandRetryState::Attempted, true);
+            (of_ticket.turn, of_ticket.may_miss) = (RetryState::Attempted, true);
             entry::put_attempt(&mut attempts.parts, ticket, &of_ticket.part);
             attempts.work.add(WorkEstimate::of_parts(&of_ticket.part));
             attempts.tickets.push(ticket);
@@ -320,10 +320,10 @@ impl BlockedCommandQueue {
     /// the entry's `attempts`. Before any of these `attempts` is repeated, the client's connection
     /// must be checked again.
     pub(crate) fn carry(&mut self, carried: &[u64], attempts: &mut BlockedRetryBatch) {
-        for ticket in carried.iter().filter(|_| !planted::is(Planted::CarriedTwice)) {
+        for ticket in carried.iter().filter(|_| !planted::is(PlantedBug::CarriedTwice)) {
             let entry = Arc::make_mut(&mut self.waiting).tickets.entry(*ticket);
             entry.and_modify(|it| {
-                (it.turn, it.may_miss) = (BlockedCommandRetryState::Attempted, false);
+                (it.turn, it.may_miss) = (RetryState::Attempted, false);
             });
             self.ready.remove(ticket);
         }
@@ -343,9 +343,10 @@ impl BlockedCommandQueue {
     /// Returns false if a blocked command in `attempts` has been suspended or dropped since the
     /// retries were taken. The node of a dropped command was promised that no retry follows.
     pub(crate) fn still_wants(&self, attempts: &BlockedRetryBatch) -> bool {
-        attempts.tickets.iter().all(|ticket| {
-            self.waiting.heard(*ticket).is_some_and(BlockedCommandRecord::is_attempted)
-        })
+        attempts
+            .tickets
+            .iter()
+            .all(|ticket| self.waiting.heard(*ticket).is_some_and(BlockedCommand::is_attempted))
     }
 
     /// Puts retries of blocked commands that were certainly not proposed back into the queue.
@@ -353,7 +354,7 @@ impl BlockedCommandQueue {
         for ticket in &attempts.tickets {
             let BlockedCommandIndex { tickets, silent, .. } = Arc::make_mut(&mut self.waiting);
             if let Some(of_ticket) = tickets.get_mut(ticket) {
-                of_ticket.turn = BlockedCommandRetryState::Free;
+                of_ticket.turn = RetryState::Free;
                 if silent.contains(&of_ticket.node) {
                     self.stirred.extend(of_ticket.keys.iter().cloned());
                 } else {
@@ -377,7 +378,7 @@ impl BlockedCommandQueue {
             self.leave(ticket, keyspace);
         } else {
             // The command keeps waiting. A later write to one of its keys schedules another retry.
-            (of_ticket.turn, of_ticket.goes_first) = (BlockedCommandRetryState::Free, false);
+            (of_ticket.turn, of_ticket.goes_first) = (RetryState::Free, false);
         }
         Some(node)
     }

@@ -18,7 +18,7 @@ pub(crate) type AwaitedKey = (DbKey, AwaitedKind);
 /// | `Reserved` | the probe stays unanswered for an election timeout | `Unreachable` |
 /// | `Reserved`, `Unreachable` | the client's node answers the probe | `Free` |
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum BlockedCommandRetryState {
+pub(super) enum RetryState {
     Free,
     Attempted,
     /// Newer blocked commands must leave enough elements for this command.
@@ -30,13 +30,13 @@ pub(super) enum BlockedCommandRetryState {
 
 /// The leader's record of one blocked command.
 #[derive(Clone, Debug)]
-pub(crate) struct BlockedCommandRecord {
+pub(crate) struct BlockedCommand {
     pub(super) node: NodeId,
     pub(crate) part: Vec<u8>,
     pub(super) keys: Vec<AwaitedKey>,
     /// The maximum number of elements that the command pops.
     pub(crate) most: u64,
-    pub(super) turn: BlockedCommandRetryState,
+    pub(super) turn: RetryState,
     /// How often an element was reserved for the command.
     pub(super) reservations: u32,
     /// True if the retry in progress does not follow a push in the same entry, so that an earlier
@@ -47,17 +47,17 @@ pub(crate) struct BlockedCommandRecord {
     pub(crate) goes_first: bool,
 }
 
-impl BlockedCommandRecord {
+impl BlockedCommand {
     /// Returns whether a retry of this command is in progress, so that its outcome is not known
     /// yet.
     pub(super) fn is_attempted(&self) -> bool {
-        self.turn == BlockedCommandRetryState::Attempted
+        self.turn == RetryState::Attempted
     }
 }
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct BlockedCommandIndex {
-    pub(super) tickets: BTreeMap<u64, BlockedCommandRecord>,
+    pub(super) tickets: BTreeMap<u64, BlockedCommand>,
     /// The IDs of the commands that are blocked on each key, oldest first.
     pub(crate) places: BTreeMap<AwaitedKey, BTreeSet<u64>>,
     /// The unreachable or lagging nodes, whose blocked commands are not retried for now.
@@ -67,17 +67,17 @@ pub(crate) struct BlockedCommandIndex {
 impl BlockedCommandIndex {
     /// Returns the blocked command with the ID `ticket`, unless its retries are suspended because
     /// its node is unreachable or lagging.
-    pub(super) fn heard(&self, ticket: u64) -> Option<&BlockedCommandRecord> {
-        let is_heard = |it: &&BlockedCommandRecord| {
-            it.turn != BlockedCommandRetryState::Unreachable && !self.silent.contains(&it.node)
+    pub(super) fn heard(&self, ticket: u64) -> Option<&BlockedCommand> {
+        let is_heard = |it: &&BlockedCommand| {
+            it.turn != RetryState::Unreachable && !self.silent.contains(&it.node)
         };
         self.tickets.get(&ticket).filter(is_heard)
     }
 
     /// Returns the blocked command with the ID `ticket`, unless it is suspended, has an element
     /// reserved, or is being retried.
-    pub(crate) fn free(&self, ticket: u64) -> Option<&BlockedCommandRecord> {
-        self.heard(ticket).filter(|it| it.turn == BlockedCommandRetryState::Free)
+    pub(crate) fn free(&self, ticket: u64) -> Option<&BlockedCommand> {
+        self.heard(ticket).filter(|it| it.turn == RetryState::Free)
     }
 
     pub(crate) fn places_at(&self, key: DbKey) -> impl Iterator<Item = &AwaitedKey> + use<'_> {

@@ -14,7 +14,7 @@ use quorate_keyspace::Keyspace;
 
 pub(crate) use self::pending::PendingWrites;
 use crate::commands::tickets::queue::BlockedRetryBatch;
-use crate::context::service::Class;
+use crate::context::service::CommandClass;
 use crate::context::session::ReplyHandle;
 use crate::encoding::entry::{self, ApplyDurationClass, Command, Part, WorkEstimate};
 use crate::state::placed::{
@@ -27,7 +27,7 @@ pub(crate) struct LocalWriteBatch {
     /// The encoded write commands.
     pub(crate) parts: Vec<u8>,
     /// The reply handles of the writes and of the reads pipelined between them, in reply order.
-    pub(crate) waiters: Vec<ReplyHandle>,
+    pub(crate) reply_handles: Vec<ReplyHandle>,
     /// The pipelined reads that execute between the writes.
     pub(crate) placed: Option<Arc<InterleavedReads>>,
     /// The number of commands in `parts`, including the commands inside transactions.
@@ -52,53 +52,58 @@ pub(crate) struct LocalWriteBatch {
 impl LocalWriteBatch {
     /// Appends one request, which is a command or a transaction of `commands` commands.
     #[inline]
-    fn push(&mut self, commands: usize, waiter: ReplyHandle, encode: impl FnOnce(&mut Vec<u8>)) {
+    fn push(
+        &mut self,
+        commands: usize,
+        reply_handle: ReplyHandle,
+        encode: impl FnOnce(&mut Vec<u8>),
+    ) {
         let before = self.parts.len();
         encode(&mut self.parts);
         self.work.add(WorkEstimate::of_parts(self.parts.get(before..).unwrap_or_default()));
         self.commands += commands;
-        self.waiters.push(waiter);
+        self.reply_handles.push(reply_handle);
     }
 
     /// Inserts a pipelined read just before or after the last write.
     fn insert_read(
         &mut self,
         side: PipelinedReadOrder,
-        waiter: ReplyHandle,
+        reply_handle: ReplyHandle,
         part: &[u8],
         wants_keys: bool,
     ) {
         let placed = Arc::make_mut(self.placed.get_or_insert_default());
         let before = usize::from(side == PipelinedReadOrder::Before);
         let needs = match wants_keys {
-            _ if waiter.kind().is_wide() => InterleavedReadNeeds::View,
+            _ if reply_handle.kind().is_wide() => InterleavedReadNeeds::View,
             true => InterleavedReadNeeds::Keys,
             false => InterleavedReadNeeds::Nothing,
         };
-        placed.push(part, self.waiters.len() - placed.len() - before, needs);
-        self.waiters.insert(self.waiters.len() - before, waiter);
+        placed.push(part, self.reply_handles.len() - placed.len() - before, needs);
+        self.reply_handles.insert(self.reply_handles.len() - before, reply_handle);
     }
 
     /// Moves the writes for which `moves` returns true into a new batch. If `reads_follow` is set,
     /// each read moves with the write before it; otherwise all reads remain in this batch.
     fn split(&mut self, moves: impl Fn(usize) -> bool, reads_follow: bool) -> Self {
-        let Self { parts, waiters, placed, cold_keys, since, .. } = std::mem::take(self);
+        let Self { parts, reply_handles, placed, cold_keys, since, .. } = std::mem::take(self);
         *self = Self { cold_keys, since, ..Self::default() };
         let mut rest = Self { since, ..Self::default() };
         let (placed, mut has_moved) = (placed.unwrap_or_default(), false);
         let (mut reads, mut writes) =
             (placed.cut().into_iter(), entry::requests(&parts).enumerate());
-        for waiter in waiters {
-            if waiter.is_placed() {
+        for reply_handle in reply_handles {
+            if reply_handle.is_placed() {
                 let half = if has_moved && reads_follow { &mut rest } else { &mut *self };
                 let read = reads.next().unwrap_or_default();
                 // The read needs a prefetch, because the write that would have loaded its keys may
                 // be in the other half of the batch.
-                half.insert_read(PipelinedReadOrder::After, waiter, read, true);
+                half.insert_read(PipelinedReadOrder::After, reply_handle, read, true);
             } else if let Some((nth, (bytes, part))) = writes.next() {
                 has_moved = moves(nth);
                 let half = if has_moved { &mut rest } else { &mut *self };
-                half.push(part.positions(), waiter, |out| out.extend_from_slice(bytes));
+                half.push(part.positions(), reply_handle, |out| out.extend_from_slice(bytes));
             }
         }
         rest
@@ -106,10 +111,12 @@ impl LocalWriteBatch {
 
     /// Removes the writes of the classes for which `fits` returns true. Pipelined reads stay in
     /// this batch, unless all of its writes are removed.
-    pub(crate) fn extract(&mut self, fits: impl Fn(Class) -> bool) -> Option<Self> {
-        let writes = self.waiters.iter().filter(|waiter| !waiter.is_placed());
+    pub(crate) fn extract(&mut self, fits: impl Fn(CommandClass) -> bool) -> Option<Self> {
+        let writes = self.reply_handles.iter().filter(|reply_handle| !reply_handle.is_placed());
         let writes = writes.zip(entry::requests(&self.parts));
-        let moves = Vec::from_iter(writes.map(|(waiter, (part, _))| fits(class_of(waiter, part))));
+        let moves = Vec::from_iter(
+            writes.map(|(reply_handle, (part, _))| fits(class_of(reply_handle, part))),
+        );
         if !moves.contains(&true) {
             None
         } else if moves.contains(&false) {
@@ -124,17 +131,17 @@ impl LocalWriteBatch {
         let mut reads = self.placed.as_ref().map(|it| it.cut()).unwrap_or_default().into_iter();
         let parts = if self.moved.is_empty() { &*self.parts } else { &*self.moved };
         let mut writes = entry::requests(parts).map(|(bytes, _)| bytes);
-        self.waiters.iter_mut().map(move |waiter| {
-            let part = if waiter.is_placed() { reads.next() } else { writes.next() };
+        self.reply_handles.iter_mut().map(move |reply_handle| {
+            let part = if reply_handle.is_placed() { reads.next() } else { writes.next() };
             // A write has no encoding if the log has rejected the entry that took its buffer.
-            (waiter, part.unwrap_or_default())
+            (reply_handle, part.unwrap_or_default())
         })
     }
 
     /// Dissolves the batch into its commands, in reply order and each with its encoding.
     pub(crate) fn into_commands(mut self) -> Vec<(ReplyHandle, Vec<u8>)> {
         let parts = Vec::from_iter(self.commands().map(|(_, part)| part.to_vec()));
-        self.waiters.into_iter().zip(parts).collect()
+        self.reply_handles.into_iter().zip(parts).collect()
     }
 
     /// Removes the clients of the commands for which `fits` returns true, but leaves the commands
@@ -144,12 +151,12 @@ impl LocalWriteBatch {
         fits: impl Fn(&ReplyHandle, &[u8]) -> bool,
     ) -> Vec<(ReplyHandle, Vec<u8>)> {
         let all = self.commands().filter(|(it, part)| !it.is_placeholder() && fits(it, part));
-        all.map(|(waiter, part)| (waiter.detach(), part.to_vec())).collect()
+        all.map(|(reply_handle, part)| (reply_handle.detach(), part.to_vec())).collect()
     }
 
     /// Returns whether any command's reply has a recipient.
     pub(crate) fn is_awaited(&self) -> bool {
-        !self.waiters.iter().all(ReplyHandle::is_placeholder)
+        !self.reply_handles.iter().all(ReplyHandle::is_placeholder)
     }
 
     /// Regains access to the writes after [`NextEntryBatches::encode_in_place`] has moved them into
@@ -291,13 +298,14 @@ const FORWARDED_SCRIPTS_MAX: usize = 32;
 impl LocalWriteBatch {
     /// Returns the number of writes in the batch. A transaction counts as one write.
     pub(crate) fn writes(&self) -> usize {
-        self.waiters.len() - self.placed.as_ref().map_or(0, |placed| placed.len())
+        self.reply_handles.len() - self.placed.as_ref().map_or(0, |placed| placed.len())
     }
 
     /// Records that executing the batch's `nth` write took the time `took`.
     pub(crate) fn executed(&self, nth: usize, took: Duration) {
-        if let Some(waiter) = self.waiters.iter().filter(|it| !it.is_placed()).nth(nth) {
-            waiter.executed(took);
+        if let Some(reply_handle) = self.reply_handles.iter().filter(|it| !it.is_placed()).nth(nth)
+        {
+            reply_handle.executed(took);
         }
     }
 
@@ -350,12 +358,12 @@ impl LocalWriteBatch {
 }
 
 /// Classifies the write that is encoded in `part`.
-pub(crate) fn class_of(waiter: &ReplyHandle, part: &[u8]) -> Class {
-    if waiter.is_lone_renewal(part) {
-        Class::Renewal
+pub(crate) fn class_of(reply_handle: &ReplyHandle, part: &[u8]) -> CommandClass {
+    if reply_handle.is_lone_renewal(part) {
+        CommandClass::Renewal
     } else if entry::requests(part).any(|(_, part)| part.needs_free_space()) {
-        Class::GrowingWrite
+        CommandClass::GrowingWrite
     } else {
-        Class::FreeingWrite
+        CommandClass::FreeingWrite
     }
 }

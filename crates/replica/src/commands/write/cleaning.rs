@@ -14,13 +14,13 @@ use quorate_api::limits::ENTRY_BYTES_TARGET;
 use quorate_consensus::Index;
 use quorate_engine::EngineError;
 use quorate_env::{Clock, Mono};
-use quorate_keyspace::Indexing;
+use quorate_keyspace::IndexingLimits;
 
 use crate::commands::jobs::CommandJob;
 use crate::context::disk_state::DiskState;
 use crate::context::local::ReplicaContext;
 use crate::context::scrub_time::is_scrub_due;
-use crate::encoding::entry::ExpiryCleanupLimits;
+use crate::encoding::entry::CleanupLimits;
 
 /// Housekeeping normally takes at most 1/`SHARE` of the event loop's time.
 const SHARE: u32 = 4;
@@ -83,7 +83,7 @@ const INDEXED_MAX_ON_DISK: usize = 32 * 1024;
 
 /// Limits background work to a share of the event loop's time.
 #[derive(Debug)]
-pub(crate) struct BackgroundWorkBudget {
+pub(crate) struct BackgroundBudget {
     window: Duration,
     /// The work may take 1/`share` of the time.
     share: u32,
@@ -91,7 +91,7 @@ pub(crate) struct BackgroundWorkBudget {
     earned_at: Mono,
 }
 
-impl BackgroundWorkBudget {
+impl BackgroundBudget {
     fn new(window: Duration) -> Self {
         Self { window, share: SHARE, earned_at: Mono::default() }
     }
@@ -117,14 +117,14 @@ impl BackgroundWorkBudget {
 }
 
 /// Returns the limits of an indexing step, if a search index needs one.
-pub(crate) fn indexing_step(on: &ReplicaContext, records_max: usize) -> Option<Indexing> {
-    if !on.keyspace().has_index_work(Indexing::default()) {
+pub(crate) fn indexing_step(on: &ReplicaContext, records_max: usize) -> Option<IndexingLimits> {
+    if !on.keyspace().has_index_work(IndexingLimits::default()) {
         return None;
     }
     Some(indexing_limits(on, records_max)).filter(|limits| on.keyspace().has_index_work(*limits))
 }
 
-fn indexing_limits(on: &ReplicaContext, records_max: usize) -> Indexing {
+fn indexing_limits(on: &ReplicaContext, records_max: usize) -> IndexingLimits {
     let is_over_limit = on.is_over_memory() || on.is_over_quota();
     let is_full = on.limiting_disk_state() >= DiskState::LowOnSpace
         || (is_over_limit && !on.can_free_memory());
@@ -132,7 +132,7 @@ fn indexing_limits(on: &ReplicaContext, records_max: usize) -> Indexing {
     // Members that run an older version could not decode the flag.
     let pauses_upgrades = on.keyspace().format() >= INDEX_UPGRADE_FORMAT
         && levels.any(|level| level.used > level.limit - level.limit / UPGRADE_RESERVE);
-    Indexing { records_max, is_full, pauses_upgrades }
+    IndexingLimits { records_max, is_full, pauses_upgrades }
 }
 
 /// Returns the step with which an entry of `bytes` indexes the words that the entry itself writes.
@@ -146,7 +146,7 @@ pub(crate) fn indexing_with_writes(
     on: &ReplicaContext,
     bytes: usize,
     is_behind: bool,
-) -> Option<Indexing> {
+) -> Option<IndexingLimits> {
     let keyspace = on.keyspace();
     let is_needed = bytes >= INDEXED_ENTRY_BYTES || (is_behind && keyspace.has_outdated_postings());
     if !is_needed || !keyspace.indexes_words() {
@@ -159,12 +159,12 @@ pub(crate) fn indexing_with_writes(
 /// Schedules the leader's housekeeping rounds. Only one round is in progress at a time, except for
 /// rounds attached to client writes.
 #[derive(Debug)]
-pub(crate) struct ExpiryCleanupScheduler {
+pub(crate) struct CleanupScheduler {
     /// True if the leader should start a cleanup round in its next entry.
     pub(crate) is_due: bool,
     /// When a worker thread may next check whether a round is due. `None` during a check.
     ask_at: Option<Mono>,
-    allowance: BackgroundWorkBudget,
+    allowance: BackgroundBudget,
     /// The index of the entry that contains the current round, until that entry is applied.
     under_way: Option<Index>,
     /// When the entry with the current round was proposed.
@@ -190,7 +190,7 @@ pub(crate) struct ExpiryCleanupScheduler {
     records_put: u64,
 }
 
-impl ExpiryCleanupScheduler {
+impl CleanupScheduler {
     pub(crate) fn new(may_be_cold: bool) -> Self {
         let (times_written_max, short_round) = if may_be_cold {
             (TIMES_WRITTEN_MAX_ON_DISK, SHORT_ROUND_ON_DISK)
@@ -200,7 +200,7 @@ impl ExpiryCleanupScheduler {
         Self {
             is_due: false,
             ask_at: Some(Mono::default()),
-            allowance: BackgroundWorkBudget::new(ROUNDS_WINDOW),
+            allowance: BackgroundBudget::new(ROUNDS_WINDOW),
             under_way: None,
             proposed_at: Mono::default(),
             fetched_since: None,
@@ -281,12 +281,7 @@ impl ExpiryCleanupScheduler {
     }
 
     /// Starts the round for the entry at `index`. `records_put` counts what clients have added.
-    pub(crate) fn begin(
-        &mut self,
-        index: Index,
-        now: Mono,
-        records_put: u64,
-    ) -> ExpiryCleanupLimits {
+    pub(crate) fn begin(&mut self, index: Index, now: Mono, records_put: u64) -> CleanupLimits {
         self.is_due = false;
         // If rounds overlap, only the first one is tracked to learn whether garbage remains.
         if self.under_way.is_none() {
@@ -303,7 +298,7 @@ impl ExpiryCleanupScheduler {
         let clear_max = for_writes.max(CLEAR_MAX * self.clear_times);
         self.owed = self.owed.saturating_sub(clear_max);
         let expire_max = EXPIRE_MAX * self.times.max(self.times_written);
-        ExpiryCleanupLimits { expire_max, clear_max, indexing: Indexing::default() }
+        CleanupLimits { expire_max, clear_max, indexing: IndexingLimits::default() }
     }
 
     /// Returns whether the entry at `index` contains the round in progress.
@@ -363,7 +358,7 @@ mod tests {
 
     #[test]
     fn a_quarter_of_the_time_may_be_spent_and_little_is_saved_up() {
-        let mut allowance = BackgroundWorkBudget::new(20 * MS);
+        let mut allowance = BackgroundBudget::new(20 * MS);
         let (mut now, mut spent) = (Mono::default() + 1000 * MS, Duration::ZERO);
         let end = now + 1000 * MS;
         while now < end {
@@ -400,7 +395,7 @@ mod tests {
             }
         }
         let clock = FixedClock(Mono::default() + 1000 * MS);
-        let mut rounds = ExpiryCleanupScheduler::new(ON_DISK);
+        let mut rounds = CleanupScheduler::new(ON_DISK);
         assert!(!rounds.are_on() && !rounds.go_on(&clock));
         let mut sizes = Vec::new();
         for index in 1..=5 {
@@ -421,7 +416,7 @@ mod tests {
 
     /// Returns the time that rounds use within `seconds`, if each takes `round` and leaves garbage.
     fn spent(
-        rounds: &mut ExpiryCleanupScheduler,
+        rounds: &mut CleanupScheduler,
         now: &mut Mono,
         seconds: u32,
         round: Duration,
@@ -442,8 +437,7 @@ mod tests {
 
     #[test]
     fn rounds_that_fall_behind_for_seconds_get_half_of_the_time_until_all_is_done() {
-        let (mut rounds, mut now) =
-            (ExpiryCleanupScheduler::new(!ON_DISK), Mono::default() + 1000 * MS);
+        let (mut rounds, mut now) = (CleanupScheduler::new(!ON_DISK), Mono::default() + 1000 * MS);
         let first = spent(&mut rounds, &mut now, 1, 2 * MS);
         assert!((240 * MS..300 * MS).contains(&first), "{first:?}");
         spent(&mut rounds, &mut now, 2, 2 * MS);
@@ -457,7 +451,7 @@ mod tests {
 
     #[test]
     fn more_garbage_is_removed_at_once_while_that_is_quick_or_commits_are_slow() {
-        let mut rounds = ExpiryCleanupScheduler::new(!ON_DISK);
+        let mut rounds = CleanupScheduler::new(!ON_DISK);
         let mut times = |(took, commit)| {
             let round = rounds.begin(Index(1), Mono::default(), 0);
             rounds.end(took, Mono::default() + commit + took, true);
@@ -470,7 +464,7 @@ mod tests {
 
     #[test]
     fn the_time_for_reading_a_rounds_records_counts_as_its_own() {
-        let (mut rounds, now) = (ExpiryCleanupScheduler::new(ON_DISK), Mono::default() + 1000 * MS);
+        let (mut rounds, now) = (CleanupScheduler::new(ON_DISK), Mono::default() + 1000 * MS);
         rounds.begin(Index(1), now, 0);
         rounds.fetch(Index(1), now + MS);
         rounds.end(MS / 2, now + 20 * MS, true);
@@ -480,7 +474,7 @@ mod tests {
 
     #[test]
     fn a_round_beside_writes_removes_twice_the_records_that_they_add() {
-        let (mut rounds, now) = (ExpiryCleanupScheduler::new(ON_DISK), Mono::default());
+        let (mut rounds, now) = (CleanupScheduler::new(ON_DISK), Mono::default());
         rounds.begin(Index(0), now, 1_000_000);
         rounds.end(10 * MS, now, true);
         let removed = [0, 1024, 2048, 5048, 5048].map(|added| {
@@ -497,8 +491,7 @@ mod tests {
     #[test]
     fn what_waits_does_not_grow_however_much_clients_write() {
         const SET_BYTES: usize = 24;
-        let (mut rounds, mut now) =
-            (ExpiryCleanupScheduler::new(!ON_DISK), Mono::default() + 1000 * MS);
+        let (mut rounds, mut now) = (CleanupScheduler::new(!ON_DISK), Mono::default() + 1000 * MS);
         let (mut waiting, mut most) = (0_usize, 0);
         rounds.begin(Index(0), Mono::default(), 0);
         rounds.end(1000 * MS, now, true);

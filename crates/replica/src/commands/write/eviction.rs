@@ -15,11 +15,11 @@ use quorate_api::{CommandId, OwnedArgs, command};
 use quorate_consensus::Index;
 use quorate_consensus::peers::LinkKind;
 use quorate_env::Mono;
-use quorate_keyspace::{Usage, Victims};
+use quorate_keyspace::{AccessTable, Victims};
 
 use crate::commands::jobs::CommandJob;
 use crate::commands::write::batch::PendingWrites;
-use crate::commands::write::cleaning::{ExpiryCleanupScheduler, indexing_step};
+use crate::commands::write::cleaning::{CleanupScheduler, indexing_step};
 use crate::commands::write::inbound::LeaderQueue;
 use crate::commands::write::own::{own_rights, put_own};
 use crate::context::local::ReplicaContext;
@@ -65,7 +65,7 @@ struct ReportedDataSize {
 }
 
 #[derive(Debug, Default)]
-pub(crate) struct EvictionCoordinator {
+pub(crate) struct Evictor {
     step: EvictionRoundState,
     /// The data size that another member reported most recently.
     told: Option<ReportedDataSize>,
@@ -94,14 +94,14 @@ pub(crate) struct EvictionCoordinator {
 }
 
 /// Methods that only the leader uses.
-impl EvictionCoordinator {
+impl Evictor {
     /// Returns whether the next entry's writes must wait for eviction, or `None` if nothing can be
     /// evicted. `is_busy` is true while a worker thread applies an expensive entry.
     pub(crate) fn holds_writes(
         &mut self,
         on: &ReplicaContext,
         writes: &LeaderQueue<'_>,
-        cleanup: &mut ExpiryCleanupScheduler,
+        cleanup: &mut CleanupScheduler,
         is_busy: bool,
     ) -> Option<bool> {
         self.admits_at = None;
@@ -193,7 +193,7 @@ impl EvictionCoordinator {
     fn begin_round(
         &mut self,
         on: &ReplicaContext,
-        cleanup: &mut ExpiryCleanupScheduler,
+        cleanup: &mut CleanupScheduler,
         live: ReportedDataSize,
         is_busy: bool,
     ) {
@@ -309,7 +309,7 @@ impl EvictionCoordinator {
 }
 
 /// Methods that every member uses.
-impl EvictionCoordinator {
+impl Evictor {
     /// Called on each tick. Reports and ages the key access statistics.
     pub(crate) fn on_tick(&mut self, on: &ReplicaContext) {
         if !on.keyspace().eviction_policy().evicts() {
@@ -321,11 +321,11 @@ impl EvictionCoordinator {
             self.step = EvictionRoundState::None;
         }
         let usage = on.keyspace().usage().cloned();
-        tell_usage(on, usage.as_deref().map(Usage::take_news).unwrap_or_default().into());
+        tell_usage(on, usage.as_deref().map(AccessTable::take_news).unwrap_or_default().into());
         usage.into_iter().for_each(|usage| self.maintain_usage(on, usage));
     }
 
-    fn maintain_usage(&mut self, on: &ReplicaContext, usage: Arc<Usage>) {
+    fn maintain_usage(&mut self, on: &ReplicaContext, usage: Arc<AccessTable>) {
         let now = on.now();
         let ticked_at = self.ticked_at.get_or_insert(now);
         // The access statistics age in whole milliseconds, so leave the fraction for the next tick.
@@ -344,7 +344,12 @@ impl EvictionCoordinator {
 
     /// Replaces `old`, the table of key access statistics, with the larger copy that a worker
     /// thread has built.
-    pub(crate) fn usage_grown(&mut self, on: &mut ReplicaContext, grown: Usage, old: Arc<Usage>) {
+    pub(crate) fn usage_grown(
+        &mut self,
+        on: &mut ReplicaContext,
+        grown: AccessTable,
+        old: Arc<AccessTable>,
+    ) {
         self.is_growing = false;
         on.machine.keyspace_mut().replace_usage(&old, grown);
         on.free(Box::new(old));

@@ -2,14 +2,14 @@
 //!
 //! Such a write may take effect at any time, even after a leader change. It leaves this module in
 //! only three ways: its entry is applied, its outcome is reported as unknown, or
-//! [`InFlight::reclaim`] has [`Evidence`] that the write can never be applied. No other code can
-//! reach its reply handle, so no other code can report it as *not applied* or submit it again.
+//! [`InFlightWrites::reclaim`] has [`LossProof`] that the write can never be applied. No other code
+//! can reach its reply handle, so no other code can report it as *not applied* or submit it again.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use quorate_api::{Error, Message};
-use quorate_consensus::planted::{self, Planted};
+use quorate_consensus::planted::{self, PlantedBug};
 use quorate_consensus::{Index, NodeId, Term};
 use quorate_env::Mono;
 
@@ -19,11 +19,11 @@ use crate::context::local::ReplicaContext;
 use crate::context::service::timeouts::Progress;
 use crate::context::session::ReplyHandle;
 use crate::state::machine::ReplyDestination;
-use crate::state::placed::BatchInterleavedReads;
+use crate::state::placed::BatchReads;
 
 /// A proof that certain writes can never be applied.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Evidence {
+pub(crate) enum LossProof {
     /// The leader has rejected the forwarded batch that begins with this sequence number.
     Refused { number: u64 },
     /// An entry of this term is committed, and all earlier entries are applied. A write can only
@@ -36,7 +36,7 @@ pub(crate) enum Evidence {
 
 /// An entry that this node has appended to its log as leader.
 #[derive(Debug)]
-pub(crate) struct Proposed {
+pub(crate) struct ProposedEntry {
     pub(crate) index: Index,
     pub(crate) term: Term,
     /// The writes of this node's own clients.
@@ -53,78 +53,86 @@ pub(crate) struct Proposed {
 
 /// A batch that this node has sent to the leader of `term`.
 #[derive(Debug)]
-pub(crate) struct Forwarded {
+pub(crate) struct ForwardedBatch {
     pub(crate) leader: NodeId,
     pub(crate) term: Term,
     pub(crate) batch: LocalWriteBatch,
     pub(crate) since: Mono,
 }
 
-/// The submissions that [`InFlight::reclaim`] has proved to be lost, in their original order.
+/// The submissions that [`InFlightWrites::reclaim`] has proved to be lost, in their original order.
 #[derive(Debug, Default)]
-pub(crate) struct Reclaimed {
-    pub(crate) proposed: Vec<Proposed>,
-    pub(crate) forwarded: Vec<Forwarded>,
+pub(crate) struct LostWrites {
+    pub(crate) proposed: Vec<ProposedEntry>,
+    pub(crate) forwarded: Vec<ForwardedBatch>,
 }
 
 #[derive(Default)]
-pub(crate) struct InFlight {
+pub(crate) struct InFlightWrites {
     /// The oldest entry comes first.
-    proposed: VecDeque<Proposed>,
+    proposed: VecDeque<ProposedEntry>,
     /// The key is the sequence number of the batch's first write.
-    forwarded: BTreeMap<u64, Forwarded>,
+    forwarded: BTreeMap<u64, ForwardedBatch>,
 }
 
-impl InFlight {
-    pub(crate) fn push_proposed(&mut self, entry: Proposed) {
+impl InFlightWrites {
+    pub(crate) fn push_proposed(&mut self, entry: ProposedEntry) {
         self.proposed.push_back(entry);
     }
 
-    pub(crate) fn push_forwarded(&mut self, number: u64, sent: Forwarded) {
+    pub(crate) fn push_forwarded(&mut self, number: u64, sent: ForwardedBatch) {
         debug_assert!(sent.batch.writes() > 0, "no entry is made for reads alone");
         self.forwarded.insert(number, sent);
     }
 
-    /// Removes the writes that `evidence` proves to be not applied, now or ever.
-    pub(crate) fn reclaim(&mut self, evidence: Evidence) -> Reclaimed {
+    /// Removes the writes that `loss_proof` proves to be not applied, now or ever.
+    pub(crate) fn reclaim(&mut self, loss_proof: LossProof) -> LostWrites {
         let mut proposed = Vec::new();
-        let forwarded = match evidence {
-            Evidence::Refused { number } => {
+        let forwarded = match loss_proof {
+            LossProof::Refused { number } => {
                 self.split_forwarded(number);
                 Vec::from_iter(self.forwarded.remove(&number))
             }
-            Evidence::LaterTerm(term) => {
+            LossProof::LaterTerm(term) => {
                 while let Some(entry) = self.proposed.pop_front_if(|first| first.term < term) {
                     proposed.push(entry);
                 }
                 self.take_forwarded(|_, sent| sent.term < term)
             }
-            Evidence::LaterWrite { number } => self.take_forwarded(|first, _| first < number),
+            LossProof::LaterWrite { number } => self.take_forwarded(|first, _| first < number),
         };
-        Reclaimed { proposed, forwarded }
+        LostWrites { proposed, forwarded }
     }
 
-    fn take_forwarded(&mut self, fits: impl Fn(u64, &Forwarded) -> bool) -> Vec<Forwarded> {
+    fn take_forwarded(
+        &mut self,
+        fits: impl Fn(u64, &ForwardedBatch) -> bool,
+    ) -> Vec<ForwardedBatch> {
         let taken = self.forwarded.extract_if(.., |first, sent| fits(*first, sent));
         taken.map(|(_, sent)| sent).collect()
     }
 
     /// Implements the planted bugs that take writes without evidence.
-    pub(crate) fn take_unproven(&mut self, fits: impl Fn(&Forwarded) -> bool) -> Reclaimed {
-        assert!(Planted::ALL.iter().any(|bug| planted::is(*bug)), "no bug is planted");
-        let is_lost_lead = planted::is(Planted::LostLeadIsNotApplied);
+    pub(crate) fn take_unproven(&mut self, fits: impl Fn(&ForwardedBatch) -> bool) -> LostWrites {
+        assert!(PlantedBug::ALL.iter().any(|bug| planted::is(*bug)), "no bug is planted");
+        let is_lost_lead = planted::is(PlantedBug::LostLeadIsNotApplied);
         let proposed = if is_lost_lead { self.proposed.drain(..).collect() } else { Vec::new() };
-        Reclaimed { proposed, forwarded: self.take_forwarded(|_, sent| fits(sent)) }
+        LostWrites { proposed, forwarded: self.take_forwarded(|_, sent| fits(sent)) }
     }
 
     /// Removes the entry that is being applied, if this node has proposed it.
-    pub(crate) fn take_applied_entry(&mut self, index: Index, term: Term) -> Option<Proposed> {
+    pub(crate) fn take_applied_entry(&mut self, index: Index, term: Term) -> Option<ProposedEntry> {
         self.proposed.pop_front_if(|first| (first.index, first.term) == (index, term))
     }
 
     /// Removes the `count` forwarded writes that start at `number`, because an applied entry
     /// contains them. The rest of their batch, including its pipelined reads, keeps waiting.
-    pub(crate) fn take_applied(&mut self, number: u64, count: u64, now: Mono) -> Option<Forwarded> {
+    pub(crate) fn take_applied(
+        &mut self,
+        number: u64,
+        count: u64,
+        now: Mono,
+    ) -> Option<ForwardedBatch> {
         let rest = number.wrapping_add(count);
         if self.split_forwarded(rest) {
             // The leader is making progress, so restart the timeouts of the rest and of later
@@ -143,7 +151,7 @@ impl InFlight {
         };
         let kept = usize::try_from(number - first).unwrap_or(usize::MAX);
         let Some(batch) = sent.batch.split_off(kept) else { return false };
-        let rest = Forwarded { batch, ..*sent };
+        let rest = ForwardedBatch { batch, ..*sent };
         self.forwarded.insert(number, rest);
         true
     }
@@ -167,24 +175,26 @@ impl InFlight {
     /// oldest of those writes has waited.
     pub(crate) fn expire(&mut self, on: &mut ReplicaContext) -> Option<Mono> {
         let reason = "no majority confirmed this write in time";
-        let is_planted = planted::is(Planted::TimeoutIsNotApplied);
+        let is_planted = planted::is(PlantedBug::TimeoutIsNotApplied);
         let error = if is_planted { Error::not_applied(reason) } else { Error::unknown(reason) };
         let mut oldest = None;
         for (batch, since) in self.batches() {
             if !on.is_overdue(Progress::InFlight, since, false) {
                 continue;
             }
-            let overdue = batch.detach(|waiter, _| {
+            let overdue = batch.detach(|reply_handle, _| {
                 // An element that is popped after its pop has timed out would be lost.
-                let awaits_element = waiter.guards_element() && on.awaits_pop(waiter, since);
-                !awaits_element && on.is_overdue(Progress::InFlight, since, waiter.is_for_worker())
+                let awaits_element =
+                    reply_handle.guards_element() && on.awaits_pop(reply_handle, since);
+                !awaits_element
+                    && on.is_overdue(Progress::InFlight, since, reply_handle.is_for_worker())
             });
             if !overdue.is_empty() {
                 oldest = oldest.or(Some(since));
             }
             let (reads, writes): (_, Vec<_>) = overdue.into_iter().partition(|it| it.0.is_placed());
             on.take_back(reads, since);
-            writes.into_iter().for_each(|(waiter, _)| on.expire(waiter, since, &error));
+            writes.into_iter().for_each(|(reply_handle, _)| on.expire(reply_handle, since, &error));
         }
         if oldest.is_some() {
             self.forget_unawaited();
@@ -204,8 +214,8 @@ impl InFlight {
     /// every failure as an unknown outcome.
     pub(crate) fn relay_renewals(&mut self, on: &mut ReplicaContext) {
         for (batch, _) in self.batches() {
-            for (waiter, part) in batch.detach(ReplyHandle::is_lone_renewal) {
-                on.relay(waiter, part, on.now());
+            for (reply_handle, part) in batch.detach(ReplyHandle::is_lone_renewal) {
+                on.relay(reply_handle, part, on.now());
             }
         }
         self.forget_unawaited();
@@ -238,14 +248,14 @@ impl InFlight {
     /// Returns the number of commands.
     pub(crate) fn len(&self) -> usize {
         self.proposed.iter().map(|one| one.answers).sum::<usize>()
-            + self.forwarded.values().map(|sent| sent.batch.waiters.len()).sum::<usize>()
+            + self.forwarded.values().map(|sent| sent.batch.reply_handles.len()).sum::<usize>()
     }
 
     /// Returns whether a client awaits a write that went to any other leader than the one of
     /// `term`, including this node itself.
     pub(crate) fn awaits_other_leader(&self, term: Term) -> bool {
         self.forwarded.values().any(|sent| sent.term != term)
-            || self.proposed.iter().any(|entry| !entry.batch.waiters.is_empty())
+            || self.proposed.iter().any(|entry| !entry.batch.reply_handles.is_empty())
     }
 
     /// Returns when the last batch was forwarded, if all unanswered batches went to the leader of
@@ -264,7 +274,7 @@ impl InFlight {
         })
     }
 
-    fn entry(&self, index: Index, term: Term) -> Option<&Proposed> {
+    fn entry(&self, index: Index, term: Term) -> Option<&ProposedEntry> {
         self.proposed.iter().find(|one| (one.index, one.term) == (index, term))
     }
 
@@ -274,12 +284,7 @@ impl InFlight {
 
     /// Returns the local clients' reads that execute between the writes of the entry with this
     /// `index` and `term`.
-    pub(crate) fn placed_in(
-        &self,
-        own: NodeId,
-        index: Index,
-        term: Term,
-    ) -> Vec<BatchInterleavedReads> {
+    pub(crate) fn placed_in(&self, own: NodeId, index: Index, term: Term) -> Vec<BatchReads> {
         let ours = self.entry(index, term).and_then(|one| one.batch.placed.clone());
         let ours = ours.map(|placed| (ReplyDestination::Proposer, placed));
         // A forwarded batch can only appear in an entry of the term in which it was sent.
@@ -291,9 +296,9 @@ impl InFlight {
         ours.into_iter().chain(sent).collect()
     }
 
-    /// Returns the batch that was last submitted, for [`Planted::ReadPlacedTooLate`].
+    /// Returns the batch that was last submitted, for [`PlantedBug::ReadPlacedTooLate`].
     pub(crate) fn last_for_planted_bug(&mut self) -> Option<&mut LocalWriteBatch> {
-        let last = self.batches().last().filter(|_| planted::is(Planted::ReadPlacedTooLate));
+        let last = self.batches().last().filter(|_| planted::is(PlantedBug::ReadPlacedTooLate));
         last.map(|(batch, _)| batch)
     }
 }

@@ -38,7 +38,7 @@ const _: () = assert!(
 
 /// The batches that followers have forwarded to this leader, until they are proposed.
 #[derive(Default)]
-pub(crate) struct Inbound {
+pub(crate) struct FollowerBatches {
     batches: Vec<BatchFromFollower>,
     /// The total size of `batches`.
     bytes: usize,
@@ -62,7 +62,7 @@ fn bytes_of(batches: &[BatchFromFollower]) -> usize {
     batches.iter().map(|one| one.parts.len()).sum()
 }
 
-impl Inbound {
+impl FollowerBatches {
     pub(crate) fn is_empty(&self) -> bool {
         self.batches.is_empty()
     }
@@ -134,11 +134,11 @@ impl Inbound {
 /// The leader's unproposed writes: those of its own clients, and those of its followers.
 pub(crate) struct LeaderQueue<'a> {
     pub(crate) own: &'a mut PendingWrites,
-    pub(crate) inbound: &'a mut Inbound,
+    pub(crate) inbound: &'a mut FollowerBatches,
 }
 
 impl<'a> LeaderQueue<'a> {
-    pub(crate) fn new(own: &'a mut PendingWrites, inbound: &'a mut Inbound) -> Self {
+    pub(crate) fn new(own: &'a mut PendingWrites, inbound: &'a mut FollowerBatches) -> Self {
         Self { own, inbound }
     }
 
@@ -180,7 +180,7 @@ impl<'a> LeaderQueue<'a> {
     /// Returns whether the next entry includes this node's oldest batch, and how many forwarded
     /// batches it includes.
     fn choose_next(&self) -> (bool, usize) {
-        let Inbound { batches, has_priority, .. } = &*self.inbound;
+        let FollowerBatches { batches, has_priority, .. } = &*self.inbound;
         let own = self.own.first().map_or(0, |batch| batch.parts.len());
         let first = batches.first().map_or(0, |one| one.parts.len());
         let starts_entry = batches.first().is_some_and(|one| one.starts_entry);
@@ -216,7 +216,7 @@ impl<'a> LeaderQueue<'a> {
     /// Returns the batches of an entry that was not proposed to the front of their queues.
     pub(crate) fn restore(&mut self, taken: NextEntryBatches) {
         let NextEntryBatches { batch, inbound, .. } = taken;
-        if !batch.waiters.is_empty() {
+        if !batch.reply_handles.is_empty() {
             self.own.restore(batch);
         }
         self.inbound.bytes += bytes_of(&inbound);

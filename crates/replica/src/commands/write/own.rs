@@ -4,10 +4,10 @@
 use quorate_api::{Args, Call, CommandId, Consistency, OwnedArgs, command};
 use quorate_env::Mono;
 
-use crate::commands::users::UserAndAclPreconditions;
+use crate::commands::users::UserConditions;
 use crate::commands::write::batch::PendingWrites;
 use crate::context::local::ReplicaContext;
-use crate::context::session::{CommandKind, CommandStartDecision, ReplyHandle, SharedSessionState};
+use crate::context::session::{CommandKind, ReplyHandle, SharedSession, StartDecision};
 use crate::encoding::entry::{self, AclPreconditions};
 
 impl PendingWrites {
@@ -15,19 +15,19 @@ impl PendingWrites {
     pub(crate) fn push_command(
         &mut self,
         on: &ReplicaContext,
-        waiter: ReplyHandle,
+        reply_handle: ReplyHandle,
         (conditions, db): (AclPreconditions, u8),
         id: CommandId,
         args: Args<'_>,
     ) {
-        self.push(|| on.now(), 1, waiter, |out| put_own(out, (conditions, db), id, args));
+        self.push(|| on.now(), 1, reply_handle, |out| put_own(out, (conditions, db), id, args));
     }
 
     /// Queues a write of the node itself, for whose answer nobody waits.
     pub(crate) fn push_own(&mut self, on: &ReplicaContext, id: CommandId, args: &[&str]) {
         let args = OwnedArgs::new([command::spec(id).name].iter().chain(args));
-        let waiter = write_in(&SharedSessionState::default());
-        self.push_command(on, waiter, (own_rights(on), 0), id, args.as_args());
+        let reply_handle = write_in(&SharedSession::default());
+        self.push_command(on, reply_handle, (own_rights(on), 0), id, args.as_args());
     }
 
     /// Queues the write that `encode` appends, with the node's own permissions and without a
@@ -41,7 +41,7 @@ impl PendingWrites {
             own_rights(on).put(out);
             encode(out);
         };
-        self.push(|| on.now(), 1, write_in(&SharedSessionState::default()), put);
+        self.push(|| on.now(), 1, write_in(&SharedSession::default()), put);
     }
 
     /// On a leader, queues a write that replicates one of the leader's settings to the cluster.
@@ -63,7 +63,7 @@ impl PendingWrites {
 
 /// Returns the preconditions (ACL version) for the writes that the node itself generates.
 pub(super) fn own_rights(on: &ReplicaContext) -> AclPreconditions {
-    UserAndAclPreconditions::of(on.keyspace(), &SharedSessionState::default()).conditions
+    UserConditions::of(on.keyspace(), &SharedSession::default()).conditions
 }
 
 /// Appends the encoding of a command and of its preconditions to `out`.
@@ -79,9 +79,9 @@ pub(super) fn put_own(
 }
 
 /// Registers a write in an internal session that never reads, and returns its reply handle.
-pub(super) fn write_in(session: &SharedSessionState) -> ReplyHandle {
-    let CommandStartDecision::Go(waiter) = session.enter(CommandKind::Write) else {
+pub(super) fn write_in(session: &SharedSession) -> ReplyHandle {
+    let StartDecision::Go(reply_handle) = session.enter(CommandKind::Write) else {
         unreachable!("a write does not wait for writes")
     };
-    waiter
+    reply_handle
 }

@@ -27,9 +27,9 @@ use quorate_api::command::{self, Flags};
 use quorate_api::{Answer, Args, Call, CommandId, Error, OwnedArgs, Reply, Spec};
 use quorate_engine::EngineError;
 use quorate_env::Mono;
-use quorate_keyspace::{DropStep, FetchedRecords, Keyspace, Plan, Planned};
+use quorate_keyspace::{DropStep, FetchedRecords, Keyspace, Plan, PlanResult};
 
-use self::index_drop::RunningSearchIndexDrop;
+use self::index_drop::IndexDrop;
 use crate::commands::jobs::CommandJob;
 use crate::commands::write::batch::PendingWrites;
 use crate::commands::write::own::write_in;
@@ -37,15 +37,15 @@ use crate::context::effects::FatalError;
 use crate::context::local::ReplicaContext;
 use crate::context::memory_share::line::{ExclusiveWorkQueue, ExclusiveWorkTicket};
 use crate::context::service::timeouts::Progress;
-use crate::context::session::{ReplyHandle, SharedSessionState};
+use crate::context::session::{ReplyHandle, SharedSession};
 use crate::encoding::entry::{self, AclPreconditions, Part, PartDecoder};
 
 /// The maximum number of times that a step is submitted. A leader change fails one attempt.
 const ATTEMPTS_MAX: u32 = 3;
 
 /// A client's command that may have to be staged, that is, executed as many short writes.
-struct MultiStepWriteRequest {
-    waiter: ReplyHandle,
+struct StagingRequest {
+    reply_handle: ReplyHandle,
     db: u8,
     spec: &'static Spec,
     args: OwnedArgs,
@@ -54,7 +54,7 @@ struct MultiStepWriteRequest {
 }
 
 /// The step whose result a multi-step write is waiting for.
-enum MultiStepWritePhase {
+enum StagingPhase {
     Begin,
     Plan,
     /// Waiting for the reply to STAGE.PUT, which stores the next piece of the precomputed result.
@@ -63,30 +63,30 @@ enum MultiStepWritePhase {
 }
 
 /// The client command that is currently being executed as many short writes.
-struct ActiveMultiStepWrite {
-    request: MultiStepWriteRequest,
-    step: MultiStepWritePhase,
+struct StagedWrite {
+    request: StagingRequest,
+    step: StagingPhase,
     /// The ID of the value that is being built: the reply to STAGE.BEGIN, which is also that
     /// write's revision.
     object: Option<u64>,
     /// The internal session that receives the replies to the steps.
-    session: SharedSessionState,
+    session: SharedSession,
     attempts: u32,
     cancelled: Arc<AtomicBool>,
     _first: ExclusiveWorkTicket,
 }
 
 #[derive(Default)]
-pub(crate) struct MultiStepWriteQueue {
+pub(crate) struct StagingQueue {
     /// Commands whose source keys are being read from disk to learn their sizes, by job number.
-    measuring: BTreeMap<u64, MultiStepWriteRequest>,
+    measuring: BTreeMap<u64, StagingRequest>,
     /// The last job number that was used in `measuring`.
     measured: u64,
-    waiting: VecDeque<(ExclusiveWorkTicket, MultiStepWriteRequest)>,
-    build: Option<Box<ActiveMultiStepWrite>>,
+    waiting: VecDeque<(ExclusiveWorkTicket, StagingRequest)>,
+    build: Option<Box<StagedWrite>>,
     /// The running FT.DROPINDEX commands. They need no memory for a precomputed result, so they
     /// wait neither for `build` nor for each other.
-    index_drops: Vec<RunningSearchIndexDrop>,
+    index_drops: Vec<IndexDrop>,
     /// A FIFO queue of the running and waiting multi-step writes of all replicas in this process,
     /// so that a shard with many such writes can't starve another shard.
     pub(crate) staged: ExclusiveWorkQueue,
@@ -126,7 +126,7 @@ pub(crate) fn refusal_unstaged(
     on.keyspace().refusal_unstaged(db, spec, args, on.spare_bytes())
 }
 
-impl MultiStepWriteQueue {
+impl StagingQueue {
     /// Returns whether no multi-step write is running or waiting.
     pub(crate) fn is_idle(&self) -> bool {
         self.build.is_none()
@@ -141,15 +141,15 @@ impl MultiStepWriteQueue {
         &mut self,
         on: &mut ReplicaContext,
         writes: &mut PendingWrites,
-        waiter: ReplyHandle,
+        reply_handle: ReplyHandle,
         part: &[u8],
     ) {
         let mut parts = PartDecoder::bare(part, Vec::new());
         let Ok(Some(Part::Command(command))) = parts.next() else {
             unreachable!("only single commands are staged")
         };
-        let request = MultiStepWriteRequest {
-            waiter,
+        let request = StagingRequest {
+            reply_handle,
             db: command.db,
             spec: command.spec,
             args: parts.args(&command).into(),
@@ -157,7 +157,7 @@ impl MultiStepWriteQueue {
             since: on.now(),
         };
         if DropStep::applies_to(on.keyspace(), request.spec, request.args.as_args()) {
-            return self.index_drops.push(RunningSearchIndexDrop::start(on, writes, request));
+            return self.index_drops.push(IndexDrop::start(on, writes, request));
         }
         let (db, spec, args) = (request.db, request.spec, request.args.as_args());
         let Some(fetch) = on.machine.keyspace_mut().fetch_sources(db, spec, args) else {
@@ -188,7 +188,7 @@ impl MultiStepWriteQueue {
         &mut self,
         on: &mut ReplicaContext,
         writes: &mut PendingWrites,
-        request: MultiStepWriteRequest,
+        request: StagingRequest,
     ) {
         if stores_much(on.keyspace(), request.db, request.spec, request.args.as_args()) {
             self.waiting.push_back((self.staged.join(), request));
@@ -208,7 +208,7 @@ impl MultiStepWriteQueue {
             match index_drop.poll(on, writes, cx) {
                 Poll::Pending => self.index_drops.push(index_drop),
                 Poll::Ready(answer) => {
-                    on.answer(index_drop.request.waiter, answer);
+                    on.answer(index_drop.request.reply_handle, answer);
                     cx.waker().wake_by_ref();
                 }
             }
@@ -225,8 +225,8 @@ impl MultiStepWriteQueue {
                 let next = self.waiting.pop_front_if(|(place, _)| place.is_first());
                 let Some((first, request)) = next else { return };
                 let (step, session, cancelled) =
-                    (MultiStepWritePhase::Begin, SharedSessionState::default(), Arc::default());
-                let build = ActiveMultiStepWrite {
+                    (StagingPhase::Begin, SharedSession::default(), Arc::default());
+                let build = StagedWrite {
                     request,
                     step,
                     object: None,
@@ -246,22 +246,22 @@ impl MultiStepWriteQueue {
         &mut self,
         on: &mut ReplicaContext,
         writes: &mut PendingWrites,
-        mut build: Box<ActiveMultiStepWrite>,
+        mut build: Box<StagedWrite>,
         answer: Answer,
     ) {
-        match (answer, std::mem::replace(&mut build.step, MultiStepWritePhase::Plan)) {
-            (Ok(Reply::Int(object)), MultiStepWritePhase::Begin) => {
+        match (answer, std::mem::replace(&mut build.step, StagingPhase::Plan)) {
+            (Ok(Reply::Int(object)), StagingPhase::Begin) => {
                 self.plan(on, build, object.cast_unsigned());
             }
-            (Ok(Reply::Ok), MultiStepWritePhase::Put(mut plan)) => {
+            (Ok(Reply::Ok), StagingPhase::Put(mut plan)) => {
                 // Free the piece on a worker thread: freeing a large block makes the allocator
                 // merge the millions of small blocks that the plan has left in the same arena.
                 on.free(Box::new(plan.pieces.pop_front()));
                 self.follow_plan(on, writes, build, plan);
             }
-            (Ok(Reply::Ok), MultiStepWritePhase::Publish(plan)) => {
+            (Ok(Reply::Ok), StagingPhase::Publish(plan)) => {
                 on.free(Box::new(plan.pieces));
-                on.answer(build.request.waiter, Ok(plan.reply));
+                on.answer(build.request.reply_handle, Ok(plan.reply));
             }
             (answer, step) => {
                 build.step = step;
@@ -277,13 +277,13 @@ impl MultiStepWriteQueue {
         &mut self,
         on: &mut ReplicaContext,
         writes: &mut PendingWrites,
-        build: Box<ActiveMultiStepWrite>,
+        build: Box<StagedWrite>,
         error: Error,
     ) {
         let error = match (error, &build.step) {
             // STAGE.PUBLISH must not be repeated: a nil reply would not tell whether the first
             // attempt took effect.
-            (unknown @ Error::Unknown { .. }, MultiStepWritePhase::Publish(_)) => unknown,
+            (unknown @ Error::Unknown { .. }, StagingPhase::Publish(_)) => unknown,
             _ if build.attempts < ATTEMPTS_MAX && on.leader().is_some() => {
                 return self.send_step(on, writes, build);
             }
@@ -292,12 +292,12 @@ impl MultiStepWriteQueue {
             (error, _) => error,
         };
         let request = build.give_up(on, writes);
-        on.answer(request.waiter, Err(error));
+        on.answer(request.reply_handle, Err(error));
     }
 
     /// Starts computing the command's result, cut into pieces, on a worker thread. This node has
     /// applied STAGE.BEGIN, so its state is recent enough.
-    fn plan(&mut self, on: &ReplicaContext, mut build: Box<ActiveMultiStepWrite>, object: u64) {
+    fn plan(&mut self, on: &ReplicaContext, mut build: Box<StagedWrite>, object: u64) {
         build.object = Some(object);
         let command = (build.request.db, build.request.spec, build.request.args.clone());
         let cancelled = Arc::clone(&build.cancelled);
@@ -313,17 +313,17 @@ impl MultiStepWriteQueue {
         on: &mut ReplicaContext,
         writes: &mut PendingWrites,
         object: u64,
-        plan: Result<Planned, EngineError>,
+        plan: Result<PlanResult, EngineError>,
     ) -> Result<(), FatalError> {
         match (self.build.take_if(|build| build.object == Some(object)), plan?) {
-            (Some(build), Planned::Plan(plan)) => self.follow_plan(on, writes, build, *plan),
-            (Some(build), Planned::AsItIs) => build.fall_back(on, writes),
-            (Some(build), Planned::StoresNothing) => {
+            (Some(build), PlanResult::Plan(plan)) => self.follow_plan(on, writes, build, *plan),
+            (Some(build), PlanResult::AsItIs) => build.fall_back(on, writes),
+            (Some(build), PlanResult::StoresNothing) => {
                 build.give_up(on, writes).push_unchecked(on, writes);
             }
-            (Some(build), Planned::Refused(reply)) => {
+            (Some(build), PlanResult::Refused(reply)) => {
                 let request = build.give_up(on, writes);
-                on.answer(request.waiter, Ok(reply));
+                on.answer(request.reply_handle, Ok(reply));
             }
             (None, plan) => on.free(Box::new(plan)),
         }
@@ -334,14 +334,14 @@ impl MultiStepWriteQueue {
         &mut self,
         on: &mut ReplicaContext,
         writes: &mut PendingWrites,
-        mut build: Box<ActiveMultiStepWrite>,
+        mut build: Box<StagedWrite>,
         plan: Plan,
     ) {
         build.attempts = 0;
         build.step = if plan.pieces.is_empty() {
-            MultiStepWritePhase::Publish(plan)
+            StagingPhase::Publish(plan)
         } else {
-            MultiStepWritePhase::Put(plan)
+            StagingPhase::Put(plan)
         };
         if build.is_outdated(on) {
             build.fall_back(on, writes);
@@ -354,18 +354,18 @@ impl MultiStepWriteQueue {
         &mut self,
         on: &ReplicaContext,
         writes: &mut PendingWrites,
-        mut build: Box<ActiveMultiStepWrite>,
+        mut build: Box<StagedWrite>,
     ) {
         let begin = OwnedArgs::new([command::spec(CommandId::StageBegin).name]);
         let (id, args) = match &build.step {
-            MultiStepWritePhase::Begin => (CommandId::StageBegin, &begin),
-            MultiStepWritePhase::Put(plan) => {
+            StagingPhase::Begin => (CommandId::StageBegin, &begin),
+            StagingPhase::Put(plan) => {
                 (CommandId::StagePut, plan.pieces.front().expect("a piece is left"))
             }
-            MultiStepWritePhase::Publish(plan) => (CommandId::StagePublish, &plan.publish),
-            MultiStepWritePhase::Plan => unreachable!("a plan is not sent"),
+            StagingPhase::Publish(plan) => (CommandId::StagePublish, &plan.publish),
+            StagingPhase::Plan => unreachable!("a plan is not sent"),
         };
-        let MultiStepWriteRequest { db, conditions, .. } = build.request;
+        let StagingRequest { db, conditions, .. } = build.request;
         writes.push_command(on, write_in(&build.session), (conditions, db), id, args.as_args());
         build.attempts += 1;
         self.build = Some(build);
@@ -374,9 +374,8 @@ impl MultiStepWriteQueue {
     /// Called on each tick. Falls back to a single log entry for a command whose source keys have
     /// changed while its result is being computed, and for commands that have waited too long.
     pub(crate) fn on_tick(&mut self, on: &mut ReplicaContext, writes: &mut PendingWrites) {
-        let is_useless = |build: &ActiveMultiStepWrite| {
-            matches!(build.step, MultiStepWritePhase::Plan) && build.is_outdated(on)
-        };
+        let is_useless =
+            |build: &StagedWrite| matches!(build.step, StagingPhase::Plan) && build.is_outdated(on);
         if self.build.as_deref().is_some_and(is_useless)
             && let Some(build) = self.build.take()
         {
@@ -393,41 +392,38 @@ impl MultiStepWriteQueue {
     pub(crate) fn fail_all(&mut self, on: &mut ReplicaContext, stopped: &Error, unknown: &Error) {
         if let Some(build) = self.build.take() {
             build.cancelled.store(true, Ordering::Relaxed);
-            let error = if matches!(build.step, MultiStepWritePhase::Publish(_)) {
-                unknown
-            } else {
-                stopped
-            };
-            on.answer(build.request.waiter, Err(error.clone()));
+            let error =
+                if matches!(build.step, StagingPhase::Publish(_)) { unknown } else { stopped };
+            on.answer(build.request.reply_handle, Err(error.clone()));
         }
         for index_drop in self.index_drops.drain(..) {
-            on.answer(index_drop.request.waiter, Err(unknown.clone()));
+            on.answer(index_drop.request.reply_handle, Err(unknown.clone()));
         }
         let measuring = std::mem::take(&mut self.measuring).into_values();
         for request in measuring.chain(self.waiting.drain(..).map(|(_, request)| request)) {
-            on.answer(request.waiter, Err(stopped.clone()));
+            on.answer(request.reply_handle, Err(stopped.clone()));
         }
     }
 }
 
-impl MultiStepWriteRequest {
+impl StagingRequest {
     /// Executes the command as one long entry, unless its result is too large for that.
     fn push(self, on: &mut ReplicaContext, writes: &mut PendingWrites) {
         match refusal_unstaged(on, self.db, self.spec, self.args.as_args()) {
-            Some(refusal) => on.answer(self.waiter, Ok(refusal)),
+            Some(refusal) => on.answer(self.reply_handle, Ok(refusal)),
             None => self.push_unchecked(on, writes),
         }
     }
 
     fn push_unchecked(self, on: &ReplicaContext, writes: &mut PendingWrites) {
-        let Self { waiter, db, spec, args, conditions, .. } = self;
-        writes.push_command(on, waiter, (conditions, db), spec.id, args.as_args());
+        let Self { reply_handle, db, spec, args, conditions, .. } = self;
+        writes.push_command(on, reply_handle, (conditions, db), spec.id, args.as_args());
     }
 }
 
-impl ActiveMultiStepWrite {
+impl StagedWrite {
     fn is_outdated(&self, on: &ReplicaContext) -> bool {
-        let MultiStepWriteRequest { db, spec, args, .. } = &self.request;
+        let StagingRequest { db, spec, args, .. } = &self.request;
         self.object.is_some_and(|at| on.keyspace().has_newer_source(*db, spec, args.as_args(), at))
     }
 
@@ -439,7 +435,7 @@ impl ActiveMultiStepWrite {
 
     /// Cancels the multi-step write, and submits STAGE.DROP to delete the pieces written so far.
     /// Nobody waits for that write: if it fails, housekeeping deletes the pieces later.
-    fn give_up(self, on: &ReplicaContext, writes: &mut PendingWrites) -> MultiStepWriteRequest {
+    fn give_up(self, on: &ReplicaContext, writes: &mut PendingWrites) -> StagingRequest {
         self.cancelled.store(true, Ordering::Relaxed);
         on.free(Box::new(self.step));
         if let Some(object) = self.object {

@@ -8,7 +8,7 @@
 //! | queued | the service state rejects or relays the write | failed, or relayed |
 //! | queued | this node builds an entry, or sends the batch to the leader | [in flight](super::in_flight) |
 //! | in flight | the write's entry is applied | replied to |
-//! | in flight | there is [`Evidence`] that the write is lost | session, or failed |
+//! | in flight | there is [`LossProof`] that the write is lost | session, or failed |
 //! | in flight | a timeout, a snapshot is installed, or the node stops | outcome unknown |
 
 use std::task::Context;
@@ -16,16 +16,16 @@ use std::time::Duration;
 
 use quorate_api::Error;
 use quorate_consensus::peers::{FrameKind, LinkKind};
-use quorate_consensus::planted::{self, Planted};
+use quorate_consensus::planted::{self, PlantedBug};
 use quorate_consensus::{NodeId, ProposeError, Term};
 use quorate_env::Mono;
 
 use crate::commands::write::batch::{BatchFromFollower, LocalWriteBatch, PendingWrites, class_of};
-use crate::commands::write::in_flight::{Evidence, Forwarded, Reclaimed};
-use crate::commands::write::inbound::{Inbound, LeaderQueue};
+use crate::commands::write::in_flight::{ForwardedBatch, LossProof, LostWrites};
+use crate::commands::write::inbound::{FollowerBatches, LeaderQueue};
 use crate::context::local::ReplicaContext;
 use crate::context::service::timeouts::Progress;
-use crate::context::service::{Action, Class};
+use crate::context::service::{Action, CommandClass};
 use crate::context::session::ReplyHandle;
 use crate::encoding::entry;
 use crate::encoding::frames::{ForwardRefusal, Frame};
@@ -48,8 +48,8 @@ impl ReplicaContext {
     ) {
         let (reads, writes): (_, Vec<_>) = commands.into_iter().partition(|(it, _)| it.is_placed());
         self.take_back(reads, since);
-        for (waiter, _) in writes {
-            self.answer(waiter, Err(error.clone()));
+        for (reply_handle, _) in writes {
+            self.answer(reply_handle, Err(error.clone()));
         }
     }
 
@@ -87,15 +87,15 @@ impl PendingWrites {
         let has_any = !removed.is_empty();
         for batch in removed {
             let (since, mut returned, mut rejected) = (batch.since, Vec::new(), Vec::new());
-            for (waiter, part) in batch.into_commands() {
-                if waiter.is_placed() {
-                    returned.push((waiter, part));
+            for (reply_handle, part) in batch.into_commands() {
+                if reply_handle.is_placed() {
+                    returned.push((reply_handle, part));
                     continue;
                 }
-                match state.action(class_of(&waiter, &part)) {
-                    Action::Relay => on.relay(waiter, part, since),
-                    Action::Reject => rejected.push(waiter),
-                    Action::Wait | Action::Execute => returned.push((waiter, part)),
+                match state.action(class_of(&reply_handle, &part)) {
+                    Action::Relay => on.relay(reply_handle, part, since),
+                    Action::Reject => rejected.push(reply_handle),
+                    Action::Wait | Action::Execute => returned.push((reply_handle, part)),
                 }
             }
             on.take_back(returned, since);
@@ -151,7 +151,7 @@ impl PendingWrites {
             }
             self.forwarded += batch.writes() as u64;
             self.in_flight
-                .push_forwarded(number, Forwarded { leader, term, batch, since: on.now() });
+                .push_forwarded(number, ForwardedBatch { leader, term, batch, since: on.now() });
             any = true;
         }
         any
@@ -189,8 +189,8 @@ impl PendingWrites {
 
     /// Handles the leader's rejection of batch `number`.
     pub(crate) fn refused(&mut self, on: &mut ReplicaContext, number: u64, why: ForwardRefusal) {
-        let mut reclaimed = self.in_flight.reclaim(Evidence::Refused { number });
-        let Some(Forwarded { mut batch, .. }) = reclaimed.forwarded.pop() else { return };
+        let mut reclaimed = self.in_flight.reclaim(LossProof::Refused { number });
+        let Some(ForwardedBatch { mut batch, .. }) = reclaimed.forwarded.pop() else { return };
         let error = match why {
             ForwardRefusal::NotLeader | ForwardRefusal::NeedsSnapshot => {
                 return self.retry(on, vec![batch]);
@@ -199,7 +199,7 @@ impl PendingWrites {
             // If there are no others, the disk is too full even for deletions.
             ForwardRefusal::Full => {
                 let full = on.disk_full_cause().error();
-                if let Some(growing) = batch.extract(|class| class == Class::GrowingWrite) {
+                if let Some(growing) = batch.extract(|class| class == CommandClass::GrowingWrite) {
                     on.fail_batch(growing, &full);
                     return self.retry(on, vec![batch]);
                 }
@@ -217,7 +217,7 @@ impl PendingWrites {
 
     /// Retries or fails the batches of terms before `term`, whose first entry is being applied.
     pub(crate) fn resolve_earlier_terms(&mut self, on: &mut ReplicaContext, term: Term) {
-        let Reclaimed { proposed, forwarded } = self.in_flight.reclaim(Evidence::LaterTerm(term));
+        let LostWrites { proposed, forwarded } = self.in_flight.reclaim(LossProof::LaterTerm(term));
         let mut lost = Vec::new();
         for entry in proposed {
             if entry.is_killed {
@@ -242,7 +242,7 @@ impl PendingWrites {
     /// The leader must have stopped responding after the batch was sent. A leadership transfer does
     /// not count, because the old leader keeps sending heartbeats. Nor does a leader that had
     /// already missed a heartbeat when the batch was sent.
-    fn is_suspect(&self, on: &ReplicaContext, sent: &Forwarded) -> bool {
+    fn is_suspect(&self, on: &ReplicaContext, sent: &ForwardedBatch) -> bool {
         let pace = on.settings.pace;
         let has_failed_meanwhile = self.heard_at.get(&sent.leader).is_some_and(|at| {
             on.now().since(*at) > on.election_timeout() / 2
@@ -251,18 +251,19 @@ impl PendingWrites {
         // A crashed leader still looks connected while it writes a core dump, so also assume a
         // crash if the batch has a script or slow command that this node has never seen complete.
         let may_have_crashed = !on.is_reachable(sent.leader)
-            || sent.batch.waiters.iter().any(ReplyHandle::is_unmeasured);
+            || sent.batch.reply_handles.iter().any(ReplyHandle::is_unmeasured);
         has_failed_meanwhile && sent.batch.may_stop_leader(may_have_crashed)
     }
 
     /// On each tick: relays the renewals that wait for this follower's disk, and ends the wait of
     /// overdue writes. Returns since when the oldest overdue write has waited.
     pub(crate) fn on_tick(&mut self, on: &mut ReplicaContext, is_trying: bool) -> Option<Mono> {
-        if on.service.action(Class::Renewal) == Action::Relay {
+        if on.service.action(CommandClass::Renewal) == Action::Relay {
             self.in_flight.relay_renewals(on);
         }
-        if planted::is(Planted::ForwardRetried) {
-            let is_late = |sent: &Forwarded| on.now().since(sent.since) > on.settings.patience / 4;
+        if planted::is(PlantedBug::ForwardRetried) {
+            let is_late =
+                |sent: &ForwardedBatch| on.now().since(sent.since) > on.settings.patience / 4;
             let late = self.in_flight.take_unproven(is_late).forwarded;
             self.retry(on, late.into_iter().map(|sent| sent.batch).collect());
         }
@@ -287,7 +288,7 @@ impl PendingWrites {
         let is_old = |since: Mono| on.now().since(since) >= on.settings.patience / 2;
         if self.in_flight.last_forwarded(on.term()).is_some_and(is_old)
             && !self.has_open()
-            && on.service.action(Class::FreeingWrite) == Action::Execute
+            && on.service.action(CommandClass::FreeingWrite) == Action::Execute
         {
             let empty = quorate_api::Transaction::default();
             self.push_unawaited(on, |out| entry::put_transaction(out, &empty));
@@ -297,11 +298,11 @@ impl PendingWrites {
 
 /// Applies the service state to the batches that followers have forwarded to this leader.
 #[cold]
-pub(crate) fn triage_inbound(on: &ReplicaContext, inbound: &mut Inbound) {
+pub(crate) fn triage_inbound(on: &ReplicaContext, inbound: &mut FollowerBatches) {
     let is_rejected = |class| on.service.action(class) == Action::Reject;
-    if is_rejected(Class::FreeingWrite) {
+    if is_rejected(CommandClass::FreeingWrite) {
         refuse(on, inbound.take_all(), ForwardRefusal::Full);
-    } else if is_rejected(Class::GrowingWrite) {
+    } else if is_rejected(CommandClass::GrowingWrite) {
         refuse(on, inbound.take_growing(), ForwardRefusal::Full);
     }
 }

@@ -27,7 +27,7 @@ const ESTIMATES_MAX: usize = 4096;
 /// The estimated cost and the priority of a write. A write with the default value costs nothing,
 /// and never waits for admission.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct WriteCostAndPriority {
+pub(crate) struct WriteDemand {
     /// The cost without the execution time.
     pub(super) cost: u32,
     /// A hash shared by writes that probably take equally long. 0 if the write is always short.
@@ -37,7 +37,7 @@ pub(crate) struct WriteCostAndPriority {
     pub(super) is_urgent: bool,
 }
 
-impl WriteCostAndPriority {
+impl WriteDemand {
     /// Returns the cost and priority of a command. `spec` is the result of [`Spec::asked_for`].
     #[inline]
     pub(crate) fn of_command(spec: &Spec, args: Args<'_>) -> Self {
@@ -99,7 +99,7 @@ pub(super) fn cost_of_time(time: Duration) -> u32 {
 
 /// The expected cost of executing each script or long command, learned from its previous calls.
 #[derive(Debug, Default)]
-pub(super) struct CommandCostEstimates {
+pub(super) struct CostEstimates {
     by_signature: BTreeMap<u32, u32>,
     /// How many new scripts in a row have recently turned out to be short. This lowers the assumed
     /// cost of a new script, which is otherwise a quarter of the admission window: some programs
@@ -107,10 +107,10 @@ pub(super) struct CommandCostEstimates {
     short_newcomers: u32,
 }
 
-impl CommandCostEstimates {
+impl CostEstimates {
     /// Returns the expected execution cost of a write. An unmeasured script costs a quarter of the
     /// admission window, or less if recent new scripts were short.
-    pub(super) fn get(&self, demand: WriteCostAndPriority, window_size: u64) -> u32 {
+    pub(super) fn get(&self, demand: WriteDemand, window_size: u64) -> u32 {
         match self.by_signature.get(&demand.signature) {
             Some(cost) => *cost,
             None if demand.is_script => {
@@ -150,12 +150,9 @@ mod tests {
 
     use super::*;
 
-    fn demand(line: &str) -> WriteCostAndPriority {
+    fn demand(line: &str) -> WriteDemand {
         let call = OwnedCall::new(line.split(' ')).unwrap();
-        WriteCostAndPriority::of_command(
-            call.spec.asked_for(call.args.as_args()),
-            call.args.as_args(),
-        )
+        WriteDemand::of_command(call.spec.asked_for(call.args.as_args()), call.args.as_args())
     }
 
     #[test]
@@ -167,7 +164,7 @@ mod tests {
 
     #[test]
     fn a_short_script_does_not_lower_the_estimate_of_a_slow_script() {
-        let mut estimates = CommandCostEstimates::default();
+        let mut estimates = CostEstimates::default();
         let (slow, short) = (demand("EVAL slow 0"), demand("EVAL short 0"));
         estimates.record(short.signature, 0);
         assert_eq!(estimates.get(slow, 4000), 1000);
@@ -178,7 +175,7 @@ mod tests {
 
     #[test]
     fn generated_scripts_become_cheap_once_many_have_been_short() {
-        let mut estimates = CommandCostEstimates::default();
+        let mut estimates = CostEstimates::default();
         (0..100).for_each(|n| estimates.record(demand(&format!("EVAL {n} 0")).signature, 0));
         assert_eq!(estimates.get(demand("EVAL next 0"), 1 << 20), 0);
     }

@@ -27,7 +27,7 @@ const LATENCY_STEP_MAX: Duration = Duration::from_millis(25);
 const REMEASURE_ROUNDS: u32 = 40;
 
 #[derive(Clone, Copy, Debug)]
-struct LatencyMeasurementRound {
+struct LatencyRound {
     began: Mono,
     /// The measurement ends when the total cost of completed writes reaches this value.
     end: u64,
@@ -39,7 +39,7 @@ struct LatencyMeasurementRound {
 
 #[derive(Debug, Default)]
 pub(crate) struct WindowSizer {
-    round: Option<LatencyMeasurementRound>,
+    round: Option<LatencyRound>,
     /// The window's admitted cost at the previous call of [`WindowSizer::observe`].
     admitted: u64,
     idle_latency: Option<Duration>,
@@ -71,17 +71,13 @@ impl WindowSizer {
             if self.size_before_draining.is_some() && !is_uncongested {
                 return;
             }
-            self.round = Some(LatencyMeasurementRound {
-                began: now(),
-                end: self.admitted,
-                cost,
-                is_uncongested,
-            });
+            self.round =
+                Some(LatencyRound { began: now(), end: self.admitted, cost, is_uncongested });
             window.has_failure.set(false);
         }
     }
 
-    fn resize(&mut self, window: &AdmissionWindow, round: LatencyMeasurementRound, took: Duration) {
+    fn resize(&mut self, window: &AdmissionWindow, round: LatencyRound, took: Duration) {
         let latency = self.idle_latency.get_or_insert(took.min(QUEUE_TIME));
         // Only a measurement without load may raise the idle latency estimate. Otherwise the
         // window's own queue would justify an ever larger window.
@@ -123,8 +119,8 @@ mod tests {
     use std::collections::VecDeque;
 
     use super::*;
-    use crate::context::admission::demand::WriteCostAndPriority;
-    use crate::context::admission::window::{MeasuredCost, SessionAdmissionStatus, WritePermit};
+    use crate::context::admission::demand::WriteDemand;
+    use crate::context::admission::window::{AdmissionStatus, MeasuredCost, WritePermit};
 
     /// An endless load on a group that processes writes at a fixed rate, and then takes a fixed
     /// time to commit each.
@@ -148,10 +144,8 @@ mod tests {
                 {
                     self.window.release(permit, Some(MeasuredCost::default()));
                 }
-                let demand =
-                    WriteCostAndPriority { cost: 20_000, ..WriteCostAndPriority::default() };
-                while let Some(permit) = self.window.admit(demand, SessionAdmissionStatus::Writing)
-                {
+                let demand = WriteDemand { cost: 20_000, ..WriteDemand::default() };
+                while let Some(permit) = self.window.admit(demand, AdmissionStatus::Writing) {
                     self.busy_until_us =
                         self.busy_until_us.max(self.now_us) + 20_000 / mb_per_second;
                     let done_us = self.busy_until_us + 1000 * latency_ms;

@@ -133,7 +133,7 @@ impl<T> AdmissionQueue<T> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::context::session::SharedSessionState;
+    use crate::context::session::SharedSession;
 
     fn flow(user: &'static str, connection: u64) -> UserConnectionKey {
         UserConnectionKey { user: user.into(), connection }
@@ -141,13 +141,13 @@ mod tests {
 
     /// Returns the connections that get the next `count` turns.
     fn serve(
-        turns: &mut AdmissionQueue<SharedSessionState>,
+        turns: &mut AdmissionQueue<SharedSession>,
         count: usize,
         is_endless: bool,
     ) -> Vec<u64> {
         let turn = |_| {
-            let (flow, pipeline) = turns.begin(Mono::default()).unwrap();
-            turns.end(&flow, 1000, is_endless.then_some((1000, pipeline)));
+            let (flow, shared_session) = turns.begin(Mono::default()).unwrap();
+            turns.end(&flow, 1000, is_endless.then_some((1000, shared_session)));
             flow.connection
         };
         (0..count).map(turn).collect()
@@ -156,9 +156,9 @@ mod tests {
     #[test]
     fn more_connections_or_concurrent_requests_do_not_give_a_client_more_turns() {
         let mut turns = AdmissionQueue::default();
-        (0..50).for_each(|_| turns.push(flow("noisy", 1), 1000, SharedSessionState::default()));
-        turns.push(flow("noisy", 2), 1000, SharedSessionState::default());
-        turns.push(flow("shop", 3), 1000, SharedSessionState::default());
+        (0..50).for_each(|_| turns.push(flow("noisy", 1), 1000, SharedSession::default()));
+        turns.push(flow("noisy", 2), 1000, SharedSession::default());
+        turns.push(flow("shop", 3), 1000, SharedSession::default());
         let served = serve(&mut turns, 400, true);
         let count = |connection| served.iter().filter(|it| **it == connection).count();
         assert_eq!([1, 2, 3].map(count), [100, 100, 200]);
@@ -167,11 +167,10 @@ mod tests {
     #[test]
     fn once_a_client_has_given_up_three_of_four_turns_go_to_the_newest_request() {
         let mut turns = AdmissionQueue::default();
-        let impatient = SharedSessionState::default();
+        let impatient = SharedSession::default();
         turns.push(flow("u", 0), 1000, impatient.clone());
         assert!(turns.has_single_session());
-        (1..=8)
-            .for_each(|number| turns.push(flow("u", number), 1000, SharedSessionState::default()));
+        (1..=8).for_each(|number| turns.push(flow("u", number), 1000, SharedSession::default()));
         assert!(!turns.has_single_session());
         turns.withdraw(&flow("u", 0), |other| other.is_same(&impatient), Mono::default());
         assert_eq!(serve(&mut turns, 8, false), [8, 7, 6, 1, 5, 4, 3, 2]);

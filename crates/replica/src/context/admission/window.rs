@@ -4,9 +4,9 @@
 use std::cell::{Cell, RefCell};
 use std::time::Duration;
 
-use quorate_consensus::planted::{self, Planted};
+use quorate_consensus::planted::{self, PlantedBug};
 
-use super::demand::{CommandCostEstimates, WriteCostAndPriority, cost_of_time};
+use super::demand::{CostEstimates, WriteDemand, cost_of_time};
 
 /// The minimum size of the admission window, which is its size on an idle replica.
 pub(crate) const SIZE_MIN: u64 = 256 * 1024;
@@ -32,9 +32,9 @@ pub(crate) struct WritePermit {
 
 impl WritePermit {
     /// Returns the demand with which the write was admitted, for a retry.
-    pub(crate) fn demand(self) -> WriteCostAndPriority {
+    pub(crate) fn demand(self) -> WriteDemand {
         let Self { base_cost: cost, signature, is_script, is_urgent, .. } = self;
-        WriteCostAndPriority { cost, signature, is_script, is_urgent }
+        WriteDemand { cost, signature, is_script, is_urgent }
     }
 
     /// Returns whether the cost depends on earlier calls of the same script or command.
@@ -58,7 +58,7 @@ pub(crate) struct MeasuredCost {
 
 /// The state of a session that asks to start a write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum SessionAdmissionStatus {
+pub(crate) enum AdmissionStatus {
     /// The session has no unanswered write.
     Idle,
     Writing,
@@ -83,7 +83,7 @@ pub(crate) struct AdmissionWindow {
     /// Sessions are waiting in the admission queue, so no other session may take the window's free
     /// space.
     is_contended: Cell<bool>,
-    pub(super) estimates: RefCell<CommandCostEstimates>,
+    pub(super) estimates: RefCell<CostEstimates>,
 }
 
 impl Default for AdmissionWindow {
@@ -128,7 +128,7 @@ impl AdmissionWindow {
 
     /// Returns the cost of a write including its estimated execution time.
     #[inline]
-    pub(crate) fn cost_of(&self, demand: WriteCostAndPriority) -> u32 {
+    pub(crate) fn cost_of(&self, demand: WriteDemand) -> u32 {
         if demand.signature == 0 {
             return demand.cost;
         }
@@ -145,15 +145,15 @@ impl AdmissionWindow {
     #[inline]
     pub(crate) fn admit(
         &self,
-        demand: WriteCostAndPriority,
-        applicant: SessionAdmissionStatus,
+        demand: WriteDemand,
+        admission_status: AdmissionStatus,
     ) -> Option<WritePermit> {
         let cost = self.cost_of(demand);
-        let WriteCostAndPriority { cost: base_cost, signature, is_script, is_urgent } = demand;
+        let WriteDemand { cost: base_cost, signature, is_script, is_urgent } = demand;
         let permit =
             WritePermit { base_cost, cost, signature, is_script, is_urgent, has_bypassed: false };
         if self.has_space()
-            && (!self.is_contended.get() || applicant == SessionAdmissionStatus::OnTurn)
+            && (!self.is_contended.get() || admission_status == AdmissionStatus::OnTurn)
         {
             self.admitted.update(|admitted| admitted + permit.cost());
             self.last_cost.set(permit.cost());
@@ -161,7 +161,7 @@ impl AdmissionWindow {
         }
         let is_light = cost <= LIGHT_COST_MAX && self.bypassed.get() < LIGHT_TOTAL_MAX;
         if cost == 0
-            || (applicant == SessionAdmissionStatus::Idle && (is_light || demand.is_urgent))
+            || (admission_status == AdmissionStatus::Idle && (is_light || demand.is_urgent))
         {
             self.bypassed.update(|bypassed| bypassed + permit.cost());
             return Some(WritePermit { has_bypassed: true, ..permit });
@@ -174,7 +174,7 @@ impl AdmissionWindow {
     #[inline]
     pub(crate) fn release(&self, permit: WritePermit, outcome: Option<MeasuredCost>) -> u64 {
         if outcome.is_none()
-            && planted::is(Planted::PermitLeaksAtElection)
+            && planted::is(PlantedBug::PermitLeaksAtElection)
             && !self.has_failure.replace(true)
         {
             return 0;

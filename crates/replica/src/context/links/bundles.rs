@@ -18,7 +18,7 @@ use std::collections::BTreeMap;
 use std::task::Context;
 use std::time::Duration;
 
-use quorate_consensus::planted::{self, Planted};
+use quorate_consensus::planted::{self, PlantedBug};
 use quorate_consensus::{Index, NodeId};
 use quorate_env::Mono;
 use quorate_env::clock::{Clock, Sleep};
@@ -126,7 +126,7 @@ impl<T> DelayedAppends<T> {
             return;
         }
         let (_, timer) = self.timer.get_or_insert_with(|| (own, clock.sleep(OVERDUE)));
-        if !planted::is(Planted::OverdueBundleWaits) && timer.as_mut().poll(cx).is_ready() {
+        if !planted::is(PlantedBug::OverdueBundleWaits) && timer.as_mut().poll(cx).is_ready() {
             self.timer = None;
             self.release(|_| true, clock, out);
         }

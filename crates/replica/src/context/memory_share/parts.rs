@@ -8,7 +8,7 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use super::profile::{EvictableBytesHistogram, first_cold_class};
+use super::profile::{ColdnessHistogram, first_cold_class};
 
 /// A root group without Redis keys may grow by the free memory divided by this.
 const ROOT_GROWTH_PART: u64 = 32;
@@ -40,20 +40,20 @@ pub(super) struct ReplicaUsage {
 
 /// The memory that a replica requests from its node, in bytes.
 #[derive(Debug, Default)]
-struct ReplicaMemoryRequest {
+struct MemoryRequest {
     /// The memory that the replica can't free.
     kept: u64,
     /// The share that the replica gets even on a full node: `kept` plus headroom.
     least: u64,
     /// The share that the replica gets if the node has enough memory: its usage plus headroom.
     most: u64,
-    profile: Option<EvictableBytesHistogram>,
+    profile: Option<ColdnessHistogram>,
     can_evict: bool,
     is_cut_off: bool,
     is_forking: bool,
 }
 
-impl ReplicaMemoryRequest {
+impl MemoryRequest {
     /// Returns the replica's minimum share: `least`, raised so that the replica keeps all data that
     /// is warmer than the coldness class `cold_class`.
     fn floor(&self, cold_class: Option<usize>) -> u64 {
@@ -64,17 +64,17 @@ impl ReplicaMemoryRequest {
 
 /// The memory requests of all replicas in a process. Clones share the same table.
 #[derive(Clone, Debug, Default)]
-pub(super) struct MemoryRequestTable(Arc<Mutex<BTreeMap<u64, ReplicaMemoryRequest>>>);
+pub(super) struct MemoryRequestTable(Arc<Mutex<BTreeMap<u64, MemoryRequest>>>);
 
 impl MemoryRequestTable {
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<u64, ReplicaMemoryRequest>> {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<u64, MemoryRequest>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     pub(super) fn join(&self) -> MemoryRequestHandle {
         let mut all = self.lock();
         let number = all.last_key_value().map_or(0, |(last, _)| last + 1);
-        all.insert(number, ReplicaMemoryRequest::default());
+        all.insert(number, MemoryRequest::default());
         MemoryRequestHandle {
             claims: self.clone(),
             number,
@@ -96,7 +96,7 @@ pub(super) struct MemoryRequestHandle {
     pub(super) heeds_cut_off: bool,
     /// The replica's evictable bytes by coldness. `None` without eviction, and while the node has
     /// much free memory.
-    pub(super) profile: Option<EvictableBytesHistogram>,
+    pub(super) profile: Option<ColdnessHistogram>,
     /// True if the replica is a learner that a split is about to turn into a new shard.
     pub(super) is_forking: bool,
 }
@@ -106,13 +106,12 @@ impl MemoryRequestHandle {
     /// true.
     pub(super) fn tell(&mut self, holding: ReplicaUsage, counts: bool, limit: u64, members: u64) {
         self.own = holding;
-        let claim =
-            if counts { self.claim(limit, members) } else { ReplicaMemoryRequest::default() };
+        let claim = if counts { self.claim(limit, members) } else { MemoryRequest::default() };
         self.claims.lock().insert(self.number, claim);
     }
 
     /// Computes this replica's request on a node that has `limit` bytes for `members` replicas.
-    fn claim(&self, limit: u64, members: u64) -> ReplicaMemoryRequest {
+    fn claim(&self, limit: u64, members: u64) -> MemoryRequest {
         let Self { own, is_forking, .. } = *self;
         let ReplicaUsage { used_bytes: used, kept_bytes: kept, evicts, can_evict, is_cut_off } =
             own;
@@ -123,7 +122,7 @@ impl MemoryRequestHandle {
             (least, least)
         };
         let profile = self.profile.as_ref().filter(|_| evicts).map(|it| it.keeping(kept));
-        ReplicaMemoryRequest { kept, least, most, profile, can_evict, is_cut_off, is_forking }
+        MemoryRequest { kept, least, most, profile, can_evict, is_cut_off, is_forking }
     }
 
     /// True if another replica on the node has both a leader and keys to evict.
@@ -173,7 +172,7 @@ impl MemoryRequestHandle {
 
 /// Returns the warmest coldness class whose keys may be evicted, or `None` if only the shards'
 /// sizes decide which shard evicts.
-fn cold_class(claims: &[&ReplicaMemoryRequest], limit: u64) -> Option<usize> {
+fn cold_class(claims: &[&MemoryRequest], limit: u64) -> Option<usize> {
     let profiles = Vec::from_iter(claims.iter().filter_map(|claim| claim.profile.as_ref()));
     let claimed = claims.iter().map(|claim| claim.most).fold(0, u64::saturating_add);
     let class = first_cold_class(&profiles, claimed.saturating_sub(limit))?;

@@ -1,11 +1,11 @@
-//! Schedules the samples that keep a replica's [`EvictableBytesHistogram`] current. Followers take
+//! Schedules the samples that keep a replica's [`ColdnessHistogram`] current. Followers take
 //! samples too, so each node compares its shards without asking their leaders.
 
 use std::time::Duration;
 
 use quorate_env::Mono;
 
-use super::{EvictableBytesHistogram, ReplicaMemoryBudget};
+use super::{ColdnessHistogram, MemoryBudget};
 use crate::context::jobs::ContextJob;
 use crate::context::local::ReplicaContext;
 
@@ -19,14 +19,14 @@ const SCANNED_KEYS_MAX: u64 = 1 << 18;
 const IDLE_FACTOR: u32 = 10;
 
 #[derive(Clone, Copy, Debug)]
-pub(super) enum EvictionSamplingState {
+pub(super) enum SamplingState {
     NotStarted,
     /// A worker thread takes a sample.
     Running,
     EndedAt(Mono),
 }
 
-impl ReplicaMemoryBudget {
+impl MemoryBudget {
     /// Sampling starts when the node is half full, so that histograms exist before eviction starts.
     fn needs_profile(&self) -> bool {
         self.members() > 1 && self.neighbours.data.bytes() > self.machine_bytes / 2
@@ -39,9 +39,9 @@ impl ReplicaMemoryBudget {
             interval *= IDLE_FACTOR;
         }
         match self.sampling {
-            EvictionSamplingState::NotStarted => true,
-            EvictionSamplingState::Running => false,
-            EvictionSamplingState::EndedAt(at) => now.since(at) >= interval,
+            SamplingState::NotStarted => true,
+            SamplingState::Running => false,
+            SamplingState::EndedAt(at) => now.since(at) >= interval,
         }
     }
 
@@ -72,24 +72,24 @@ impl ReplicaContext {
         if !share.is_sample_due(now, keys) {
             return;
         }
-        share.sampling = EvictionSamplingState::Running;
+        share.sampling = SamplingState::Running;
         let frozen = keyspace.freeze();
         let seed = self.env.rng.next_u64();
         let now_ms = self.env.clock.wall_ms();
         self.read_elsewhere(move || {
             let classes = frozen.bytes_by_coldness(now_ms, seed);
             ContextJob::ColdnessSampled(
-                classes.map(|classes| EvictableBytesHistogram::new(classes, size_bytes)),
+                classes.map(|classes| ColdnessHistogram::new(classes, size_bytes)),
             )
         });
     }
 
     /// Stores the result of a sample. The node's other replicas see it after the next entry or
     /// tick.
-    pub(crate) fn coldness_sampled(&mut self, profile: EvictableBytesHistogram) {
+    pub(crate) fn coldness_sampled(&mut self, profile: ColdnessHistogram) {
         let now = self.now();
         if let Some(share) = &mut self.memory_share {
-            share.sampling = EvictionSamplingState::EndedAt(now);
+            share.sampling = SamplingState::EndedAt(now);
             share.part.profile = Some(profile);
         }
     }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// The sum of all [`ByteTotalContribution`]s. Clones share it across threads.
+/// The sum of all [`ByteShare`]s. Clones share it across threads.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct SharedByteTotal(Arc<AtomicU64>);
 
@@ -13,20 +13,20 @@ impl SharedByteTotal {
     }
 
     /// Adds `bytes` to the total until the returned contribution is dropped.
-    pub(crate) fn put(&self, bytes: u64) -> ByteTotalContribution {
+    pub(crate) fn put(&self, bytes: u64) -> ByteShare {
         self.0.fetch_add(bytes, Ordering::Relaxed);
-        ByteTotalContribution { scale: self.clone(), bytes }
+        ByteShare { scale: self.clone(), bytes }
     }
 }
 
 /// One contribution to a shared byte count.
 #[derive(Debug)]
-pub struct ByteTotalContribution {
+pub struct ByteShare {
     scale: SharedByteTotal,
     bytes: u64,
 }
 
-impl ByteTotalContribution {
+impl ByteShare {
     pub(crate) fn set(&mut self, bytes: u64) {
         // The total uses wrapping arithmetic too, so adding `more` subtracts if this contribution
         // shrinks.
@@ -44,7 +44,7 @@ impl ByteTotalContribution {
     }
 }
 
-impl Drop for ByteTotalContribution {
+impl Drop for ByteShare {
     fn drop(&mut self) {
         self.set(0);
     }

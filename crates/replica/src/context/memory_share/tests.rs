@@ -26,9 +26,9 @@ fn member(
     neighbours: &NodeUsageCounters,
     is_root: bool,
     held: u64,
-) -> (ReplicaMemoryBudget, Option<ByteTotalContribution>) {
+) -> (MemoryBudget, Option<ByteShare>) {
     let counted = (!is_root).then(|| neighbours.count_member());
-    let mut member = ReplicaMemoryBudget::new(neighbours.clone(), is_root, LIMIT);
+    let mut member = MemoryBudget::new(neighbours.clone(), is_root, LIMIT);
     member.on_tick(at(0), ReplicaFreshness::Recent);
     member.tell(data(held, !is_root), 0);
     member.tell_files(0, LIMIT);
@@ -37,7 +37,7 @@ fn member(
 
 /// Creates a root group and four shards that hold `held` MiB, in this order, and returns the result
 /// of `ask` for each replica, in MiB.
-fn ask_all(held: [u64; 5], ask: impl Fn(&ReplicaMemoryBudget, u64) -> u64) -> [u64; 5] {
+fn ask_all(held: [u64; 5], ask: impl Fn(&MemoryBudget, u64) -> u64) -> [u64; 5] {
     let neighbours = NodeUsageCounters::default();
     let members: [_; 5] = std::array::from_fn(|at| member(&neighbours, at == 0, held[at]));
     std::array::from_fn(|at| ask(&members[at].0, held[at] * MIB) / MIB)
@@ -110,7 +110,7 @@ fn room_is_made_for_a_new_member_until_it_has_arrived_but_not_for_one_that_repla
 
 #[test]
 fn a_leader_with_the_disk_engine_grows_only_into_what_is_free_on_the_other_machines() {
-    let mut leader = ReplicaMemoryBudget::new(NodeUsageCounters::default(), false, u64::MAX);
+    let mut leader = MemoryBudget::new(NodeUsageCounters::default(), false, u64::MAX);
     leader.tell(data(0, true), 0);
     let (limit_bytes, others_bytes, part_bytes) = (LIMIT, 950 * MIB, 480 * MIB);
     leader.hear([NodeMemoryUsage { limit_bytes, others_bytes, part_bytes, shards: 2 }].into_iter());
@@ -166,14 +166,14 @@ fn the_others_share_what_a_member_without_a_leader_leaves_but_not_when_they_have
     stuck.0.tell(data(700, true), 0);
     assert_eq!(stuck.0.load().part_bytes, LIMIT);
     let (recent, cut_off) = (ReplicaFreshness::Recent, ReplicaFreshness::CutOff);
-    for (seconds, standing, part) in [
+    for (seconds, freshness, part) in [
         (29, recent, 683),
         (30, recent, 144),
         (40, cut_off, 683),
         (99, recent, 683),
         (129, recent, 144),
     ] {
-        first.0.on_tick(at(seconds), standing);
+        first.0.on_tick(at(seconds), freshness);
         assert_eq!(first.0.limit(true) / MIB, part, "after {seconds} s");
     }
 }
@@ -181,8 +181,8 @@ fn the_others_share_what_a_member_without_a_leader_leaves_but_not_when_they_have
 /// A shard of a [`TestNode`]: its bytes without a TTL, its bytes with a TTL, and its limit.
 #[derive(Debug)]
 struct TestShard {
-    share: ReplicaMemoryBudget,
-    _counted: ByteTotalContribution,
+    share: MemoryBudget,
+    _counted: ByteShare,
     lasting: u64,
     cached: u64,
     limit: u64,
@@ -204,7 +204,7 @@ impl TestShard {
 
 /// A node with an empty root group, and with the leaders of several shards.
 struct TestNode {
-    _root: ReplicaMemoryBudget,
+    _root: MemoryBudget,
     shards: Vec<TestShard>,
 }
 
@@ -319,7 +319,7 @@ fn a_leader_judges_by_the_fullest_machine_and_each_machine_by_its_own_limit() {
 fn no_limit_stays_none() {
     let neighbours = NodeUsageCounters::default();
     let _other = member(&neighbours, false, 600);
-    let member = ReplicaMemoryBudget::new(neighbours, false, u64::MAX);
+    let member = MemoryBudget::new(neighbours, false, u64::MAX);
     assert_eq!([member.limit(false), member.limit(true), member.steady_part()], [u64::MAX; 3]);
 }
 

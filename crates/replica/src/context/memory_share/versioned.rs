@@ -13,7 +13,7 @@ const RESERVED_DIVISOR: u64 = 16;
 
 /// Whether a replica's memory limit covered Redis keys, versioned keys or both at the last tick.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct RedisOrVersionedKeyPresence {
+pub(crate) struct StoredKeyKinds {
     /// The replica belongs to a shard, or stores Redis keys.
     has_redis: bool,
     /// The cluster has versioned keys or leases. A shard learns this from the root group.
@@ -27,14 +27,13 @@ impl ReplicaContext {
         versioned.keys > 0 || versioned.leases > 0
     }
 
-    /// Updates [`RedisOrVersionedKeyPresence`]. Called on each tick.
+    /// Updates [`StoredKeyKinds`]. Called on each tick.
     pub(crate) fn note_key_kinds(&mut self) {
         if self.machine.catalog().ownership().is_some() {
             self.key_kinds.has_redis = true;
         } else {
             let has_redis = self.keyspace().databases().iter().any(|row| row.keys > 0);
-            self.key_kinds =
-                RedisOrVersionedKeyPresence { has_redis, has_versioned: self.has_versioned_data() };
+            self.key_kinds = StoredKeyKinds { has_redis, has_versioned: self.has_versioned_data() };
         }
     }
 
@@ -42,7 +41,7 @@ impl ReplicaContext {
     /// for versioned keys. `limit` is the memory limit.
     #[inline]
     pub(crate) fn bytes_closed_to_redis(&self, limit: u64) -> u64 {
-        let RedisOrVersionedKeyPresence { has_redis, has_versioned } = self.key_kinds;
+        let StoredKeyKinds { has_redis, has_versioned } = self.key_kinds;
         if has_redis && has_versioned && !self.is_limit_a_quota() {
             limit / RESERVED_DIVISOR
         } else {

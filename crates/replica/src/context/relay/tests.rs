@@ -4,19 +4,19 @@
 use quorate_api::{Consistency, Reply};
 
 use super::*;
-use crate::context::session::{CommandKind, CommandStartDecision, ReadSizeClass};
+use crate::context::session::{CommandKind, ReadSizeClass, StartDecision};
 use crate::encoding::entry;
 
 #[test]
 fn sessions_take_turns_and_each_has_one_read_out_at_a_time() {
-    let (mut relay, sessions) = (Relay::default(), [(); 3].map(|()| SharedSessionState::default()));
+    let (mut relay, sessions) = (Relay::default(), [(); 3].map(|()| SharedSession::default()));
     let kind = CommandKind::Read(Consistency::Linearizable, ReadSizeClass::Keys);
-    for (session, pipeline) in (0..).zip(&sessions) {
+    for (session, shared_session) in (0..).zip(&sessions) {
         for nth in 0..3 {
-            let CommandStartDecision::Go(waiter) = pipeline.enter(kind) else {
+            let StartDecision::Go(reply_handle) = shared_session.enter(kind) else {
                 panic!("a read is held")
             };
-            relay.push(waiter, vec![session, nth], Mono::default());
+            relay.push(reply_handle, vec![session, nth], Mono::default());
         }
     }
     for nth in 0..3 {
@@ -24,7 +24,7 @@ fn sessions_take_turns_and_each_has_one_read_out_at_a_time() {
         assert_eq!(out.each_ref().map(|read| read.part.to_vec()), [[0, nth], [1, nth], [2, nth]]);
         assert!(relay.reads.take_next().is_none());
         for read in out {
-            drop(read.waiter.answer(Ok(Reply::Nil), 0));
+            drop(read.reply_handle.answer(Ok(Reply::Nil), 0));
         }
     }
     assert!(relay.reads.is_empty());

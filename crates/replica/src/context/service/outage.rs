@@ -12,7 +12,7 @@ const CHANGE_TIMEOUTS: u32 = 3;
 
 /// This node's relation to the leader on one tick.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Contact {
+pub(crate) enum LeaderContact {
     /// This node is the leader, or is connected to the leader.
     Connected,
     /// A leader is known, but this node cannot serve clients through it.
@@ -39,15 +39,15 @@ pub(crate) struct OutageClock {
 impl OutageClock {
     /// Counts one tick. An election that only waits for stalled disks is not an outage for up to
     /// `excused_max` ticks, because clients would fare no better on another node.
-    pub(crate) fn on_tick(&mut self, contact: Contact, excused_max: u32) {
-        if contact == Contact::Connected {
+    pub(crate) fn on_tick(&mut self, contact: LeaderContact, excused_max: u32) {
+        if contact == LeaderContact::Connected {
             (self.leaderless, self.disconnected, self.excused) = (0, 0, 0);
         } else if self.are_disks_stalled && self.excused < excused_max {
             (self.leaderless, self.disconnected) = (0, 0);
             self.excused += 1;
         } else {
             self.disconnected = self.disconnected.saturating_add(1);
-            let is_leaderless = contact == Contact::Leaderless;
+            let is_leaderless = contact == LeaderContact::Leaderless;
             self.leaderless = if is_leaderless { self.leaderless.saturating_add(1) } else { 0 };
         }
     }
@@ -68,8 +68,8 @@ impl OutageClock {
     }
 
     /// Returns the state of a node that is not connected to a leader.
-    pub(crate) fn state(&self, contact: Contact, pace: Pace) -> ServiceState {
-        if contact == Contact::Leaderless && self.leaderless >= change_ticks(pace) {
+    pub(crate) fn state(&self, contact: LeaderContact, pace: Pace) -> ServiceState {
+        if contact == LeaderContact::Leaderless && self.leaderless >= change_ticks(pace) {
             ServiceState::Unavailable(Outage::NoLeader)
         } else if self.cut_off_ticks(pace).is_some() {
             ServiceState::Unavailable(Outage::LeaderUnreachable)

@@ -23,7 +23,12 @@ const ROWS: [(&str, &[ServiceState]); 10] = [
 ];
 
 fn row(name: &str, state: ServiceState) -> String {
-    let classes = [Class::Read, Class::Renewal, Class::FreeingWrite, Class::GrowingWrite];
+    let classes = [
+        CommandClass::Read,
+        CommandClass::Renewal,
+        CommandClass::FreeingWrite,
+        CommandClass::GrowingWrite,
+    ];
     let actions = classes.map(|class| match state.action(class) {
         Action::Execute => "runs",
         Action::Relay => "relayed",

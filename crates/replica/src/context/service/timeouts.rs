@@ -65,10 +65,10 @@ impl ReplicaContext {
 
     /// Returns whether the node keeps waiting for the outcome of a pop, or of pushing an
     /// undelivered element back. Disconnects a client that has waited too long.
-    pub(crate) fn awaits_pop(&self, waiter: &ReplyHandle, since: Mono) -> bool {
+    pub(crate) fn awaits_pop(&self, reply_handle: &ReplyHandle, since: Mono) -> bool {
         let waited = self.now().since(since);
         waited <= self.settings.pace.outlasting_election(POP_CLIENT_TIMEOUT)
-            || (waiter.disconnect_client() && waited <= POP_OUTCOME_TIMEOUT)
+            || (reply_handle.disconnect_client() && waited <= POP_OUTCOME_TIMEOUT)
     }
 
     /// Returns the error for a command that has timed out in its session.

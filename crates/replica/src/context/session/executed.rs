@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use quorate_env::{Clock, Mono};
 
-use super::{ReplyHandle, SharedSessionState};
+use super::{ReplyHandle, SharedSession};
 
 /// Shorter execution times are neither recorded nor reported to another member.
 const TIME_MIN: Duration = Duration::from_millis(1);
@@ -58,7 +58,7 @@ impl ReplyHandle {
     /// Adds `took` to the command's execution time. A command may run on several threads in turn.
     #[cold]
     pub(crate) fn executed(&self, took: Duration) {
-        let SlowCommandTimes { times, end } = &mut self.pipeline.0.borrow_mut().executed;
+        let SlowCommandTimes { times, end } = &mut self.shared_session.0.borrow_mut().executed;
         *end = (self.number + 1).max(*end);
         if times.len() == COMMANDS_MAX {
             times.pop_front();
@@ -67,7 +67,7 @@ impl ReplyHandle {
     }
 }
 
-impl SharedSessionState {
+impl SharedSession {
     /// Returns the recorded execution time of a command whose reply has been collected.
     /// `answers_ago` is 0 for the most recently collected reply.
     pub fn execution_time(&self, answers_ago: u64) -> Duration {

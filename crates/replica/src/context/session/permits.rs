@@ -10,12 +10,11 @@ use quorate_api::limits::PIPELINE_BYTES_MAX;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::{
-    CommandKind, PipelinedWideReadCounter, ReplyHandle, SessionState, SharedSessionState,
-    TAKEN_ALONG_MAX,
+    CommandKind, ReplyHandle, SessionState, SharedSession, TAKEN_ALONG_MAX, WideReadCounter,
 };
-use crate::context::admission::demand::WriteCostAndPriority;
+use crate::context::admission::demand::WriteDemand;
 use crate::context::admission::window::{
-    AdmissionWindow, MeasuredCost, SessionAdmissionStatus, WritePermit,
+    AdmissionStatus, AdmissionWindow, MeasuredCost, WritePermit,
 };
 use crate::context::admission::{UserConnectionKey, UserCostCounter};
 
@@ -48,36 +47,41 @@ impl SessionState {
     pub(super) fn acquire(
         &mut self,
         kind: CommandKind,
-        demand: WriteCostAndPriority,
+        demand: WriteDemand,
     ) -> Option<WritePermit> {
         let has_too_many_replies = self.has_too_many_replies();
         let permits = &mut self.permits;
         let (CommandKind::Write, Some(window)) = (kind, &permits.window) else {
             return Some(WritePermit::default());
         };
-        let applicant = match permits.queued_in {
+        let admission_status = match permits.queued_in {
             _ if has_too_many_replies => return None,
-            None if self.writes == 0 => SessionAdmissionStatus::Idle,
-            None => SessionAdmissionStatus::Writing,
-            Some(_) if permits.credit > 0 => SessionAdmissionStatus::OnTurn,
+            None if self.writes == 0 => AdmissionStatus::Idle,
+            None => AdmissionStatus::Writing,
+            Some(_) if permits.credit > 0 => AdmissionStatus::OnTurn,
             Some(_) => return None,
         };
-        let permit = window.admit(demand, applicant)?;
+        let permit = window.admit(demand, admission_status)?;
         permits.credit = permits.credit.saturating_sub(permit.cost());
         Some(permit)
     }
 
     /// Releases the permit of an answered write, and charges the write's cost to the user.
     #[inline]
-    pub(super) fn release_permit(&self, waiter: &ReplyHandle, reply: Option<&Reply>) {
-        let Some(window) = self.permits.window.as_ref().filter(|_| waiter.permit.cost() > 0) else {
+    pub(super) fn release_permit(&self, reply_handle: &ReplyHandle, reply: Option<&Reply>) {
+        let Some(window) = self.permits.window.as_ref().filter(|_| reply_handle.permit.cost() > 0)
+        else {
             return;
         };
         let outcome = reply.map(|reply| MeasuredCost {
-            execution_time: self.executed.time_of(waiter.number),
-            reply_bytes: if waiter.permit.is_estimated() { waiter.weight_of(reply) } else { 0 },
+            execution_time: self.executed.time_of(reply_handle.number),
+            reply_bytes: if reply_handle.permit.is_estimated() {
+                reply_handle.weight_of(reply)
+            } else {
+                0
+            },
         });
-        let cost = window.release(waiter.permit, outcome);
+        let cost = window.release(reply_handle.permit, outcome);
         if let Some(user) = &self.permits.user {
             user.cost.update(|sum| sum + cost);
         }
@@ -85,7 +89,7 @@ impl SessionState {
 
     /// Returns the position of the first write in the session's queue, if the order of commands
     /// allows that write to start now, together with the reads queued before it.
-    pub(super) fn next_write(&self, views: &PipelinedWideReadCounter) -> Option<usize> {
+    pub(super) fn next_write(&self, views: &WideReadCounter) -> Option<usize> {
         if self.reads > 0 || self.is_writing_alone || self.has_too_many_replies() {
             return None;
         }
@@ -99,7 +103,7 @@ impl SessionState {
     }
 }
 
-impl SharedSessionState {
+impl SharedSession {
     /// Makes the session's writes count against `window`, the replica's limit on writes in flight.
     pub(crate) fn set_window(&self, window: Rc<AdmissionWindow>) {
         self.0.borrow_mut().permits.window = Some(window);
@@ -127,7 +131,7 @@ impl SharedSessionState {
     }
 
     /// Returns the cost of the session's next queued write, if that write waits only for admission.
-    pub(crate) fn next_write_cost(&self, views: &PipelinedWideReadCounter) -> Option<u64> {
+    pub(crate) fn next_write_cost(&self, views: &WideReadCounter) -> Option<u64> {
         let state = self.0.borrow();
         let write = state.held.get(state.next_write(views)?)?;
         Some(state.permits.window.as_ref()?.cost_of(write.demand).into())
@@ -136,10 +140,7 @@ impl SharedSessionState {
     /// Marks the session as waiting for admission, and returns its key in the admission queue and
     /// the cost of its next write. Returns `None` if the session is already waiting, or has no
     /// write that waits only for admission.
-    pub(crate) fn join_queue(
-        &self,
-        views: &PipelinedWideReadCounter,
-    ) -> Option<(UserConnectionKey, u64)> {
+    pub(crate) fn join_queue(&self, views: &WideReadCounter) -> Option<(UserConnectionKey, u64)> {
         if self.0.borrow().permits.queued_in.is_some() {
             return None;
         }
@@ -185,7 +186,7 @@ impl ReplyHandle {
     /// Returns whether the write runs a script or a potentially slow command whose execution time
     /// this replica has not measured.
     pub(crate) fn is_unmeasured(&self) -> bool {
-        let state = self.pipeline.0.borrow();
+        let state = self.shared_session.0.borrow();
         state.permits.window.as_ref().is_some_and(|window| window.is_unmeasured(self.permit))
     }
 }

@@ -3,10 +3,10 @@
 
 use std::sync::Arc;
 
-use quorate_api::delivery::{Presence, Recipient};
+use quorate_api::delivery::{ClientPresence, Recipient};
 use quorate_api::{Answer, Reply};
 
-use super::{ReplyHandle, SessionState, SharedSessionState};
+use super::{ReplyHandle, SessionState, SharedSession};
 
 #[derive(Debug, Default)]
 pub(super) struct BlockingPopState {
@@ -39,7 +39,7 @@ impl SessionState {
     }
 }
 
-impl SharedSessionState {
+impl SharedSession {
     /// Identifies the client of subsequent blocking commands.
     pub fn set_recipient(&self, recipient: Arc<dyn Recipient>) {
         self.0.borrow_mut().pops.recipient = Some(recipient);
@@ -59,23 +59,23 @@ impl ReplyHandle {
     /// Returns whether the command pops an element or puts one back, so that the element could be
     /// lost if the command's outcome remained unknown.
     pub(crate) fn guards_element(&self) -> bool {
-        self.pipeline.0.borrow().pops.is_pop(self.number)
+        self.shared_session.0.borrow().pops.is_pop(self.number)
     }
 
     /// Checks whether the command's client is still connected. If the session has no `Recipient` to
     /// ask, the client counts as connected until the session ends.
-    pub(crate) fn presence(&self) -> Presence {
-        let state = self.pipeline.0.borrow();
+    pub(crate) fn presence(&self) -> ClientPresence {
+        let state = self.shared_session.0.borrow();
         match &state.pops.recipient {
             Some(recipient) if !state.is_abandoned => recipient.check(),
-            _ => Presence::Known(!state.is_abandoned),
+            _ => ClientPresence::Known(!state.is_abandoned),
         }
     }
 
     /// Disconnects the client without answering its command. Returns whether the connection handler
     /// still awaits the reply in order to put a popped element back.
     pub(crate) fn disconnect_client(&self) -> bool {
-        let state = &mut *self.pipeline.0.borrow_mut();
+        let state = &mut *self.shared_session.0.borrow_mut();
         if let Some(recipient) = &state.pops.recipient
             && !std::mem::replace(&mut state.pops.is_reclaiming, true)
         {

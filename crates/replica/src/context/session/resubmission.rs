@@ -16,7 +16,7 @@ use quorate_api::audit::Sender;
 use quorate_api::scope::{Request, Resubmission};
 use quorate_api::{Consistency, Error, Idempotency, OwnedCall, Transaction};
 
-use super::{CommandKind, ReplyHandle, SessionState, SharedSessionState};
+use super::{CommandKind, ReplyHandle, SessionState, SharedSession};
 use crate::encoding::entry::{Command, Part, PartDecoder};
 
 /// The commands that one session keeps for resubmission by the router.
@@ -50,7 +50,7 @@ impl ReplyHandle {
     #[cold]
     pub(crate) fn keep_for_resubmission(&self, part: &[u8]) {
         if !has_scope(part) {
-            self.pipeline.0.borrow_mut().keep(self.number, self.kind, part.to_vec());
+            self.shared_session.0.borrow_mut().keep(self.number, self.kind, part.to_vec());
         }
     }
 }
@@ -63,7 +63,7 @@ impl SessionState {
     }
 }
 
-impl SharedSessionState {
+impl SharedSession {
     /// If a write of this session was rejected since the last call because a shard split moved its
     /// keys, also rejects the queued commands for which `has_moved` returns true. Returns whether
     /// there was such a write.
@@ -151,10 +151,8 @@ mod tests {
     use quorate_api::{Reply, Watch};
 
     use super::*;
-    use crate::context::admission::demand::WriteCostAndPriority;
-    use crate::context::session::{
-        CommandAwaitingPredecessors, CommandStartDecision, PipelinedWideReadCounter,
-    };
+    use crate::context::admission::demand::WriteDemand;
+    use crate::context::session::{QueuedCommand, StartDecision, WideReadCounter};
     use crate::encoding::entry::{self, AclPreconditions};
 
     const ACL_VERSION: AclVersion = AclVersion(7);
@@ -165,15 +163,15 @@ mod tests {
         entry::put_once(&mut part, b"client", 5, 0);
         AclPreconditions { acl_version: ACL_VERSION, scope }.put(&mut part);
         put(&mut part);
-        let pipeline = SharedSessionState::default();
-        let CommandStartDecision::Go(waiter) = pipeline.enter(CommandKind::Write) else {
+        let shared_session = SharedSession::default();
+        let StartDecision::Go(reply_handle) = shared_session.enter(CommandKind::Write) else {
             panic!("it is held")
         };
-        waiter.keep_for_resubmission(&part);
-        waiter.answer(Err(Error::moved()), 0);
-        assert!(pipeline.take_resubmission().is_none(), "the answer is not collected yet");
-        assert!(pipeline.poll_answer(&mut Context::from_waker(Waker::noop())).is_ready());
-        pipeline.take_resubmission()
+        reply_handle.keep_for_resubmission(&part);
+        reply_handle.answer(Err(Error::moved()), 0);
+        assert!(shared_session.take_resubmission().is_none(), "the answer is not collected yet");
+        assert!(shared_session.poll_answer(&mut Context::from_waker(Waker::noop())).is_ready());
+        shared_session.take_resubmission()
     }
 
     #[test]
@@ -200,35 +198,35 @@ mod tests {
             part
         };
         let has_moved = |part: &[u8]| part.ends_with(b"moved");
-        let pipeline = SharedSessionState::default();
-        let CommandStartDecision::Go(first) = pipeline.enter(CommandKind::Staged) else {
+        let shared_session = SharedSession::default();
+        let StartDecision::Go(first) = shared_session.enter(CommandKind::Staged) else {
             panic!("it is held")
         };
         for key in ["moved", "stays", "moved"] {
             let kind = CommandKind::Write;
-            let CommandStartDecision::Hold(number) = pipeline.enter(kind) else {
+            let StartDecision::Hold(number) = shared_session.enter(kind) else {
                 panic!("it has started")
             };
-            pipeline.hold(CommandAwaitingPredecessors {
+            shared_session.hold(QueuedCommand {
                 number,
                 kind,
                 part: encode(key),
-                demand: WriteCostAndPriority::default(),
+                demand: WriteDemand::default(),
             });
         }
-        assert!(!pipeline.reject_moved(has_moved));
+        assert!(!shared_session.reject_moved(has_moved));
         first.answer(Err(Error::moved()), 0);
-        assert!(pipeline.reject_moved(has_moved));
+        assert!(shared_session.reject_moved(has_moved));
 
-        let views = PipelinedWideReadCounter::default();
-        let (waiter, part) = pipeline.release(false, &views).unwrap();
-        assert!(part == encode("stays") && pipeline.release(false, &views).is_none());
-        waiter.answer(Ok(Reply::Ok), 0);
+        let views = WideReadCounter::default();
+        let (reply_handle, part) = shared_session.release(false, &views).unwrap();
+        assert!(part == encode("stays") && shared_session.release(false, &views).is_none());
+        reply_handle.answer(Ok(Reply::Ok), 0);
         for (is_moved, is_kept) in [(true, false), (true, true), (false, false), (true, true)] {
             let answer = if is_moved { Err(Error::moved()) } else { Ok(Reply::Ok) };
-            let polled = pipeline.poll_answer(&mut Context::from_waker(Waker::noop()));
+            let polled = shared_session.poll_answer(&mut Context::from_waker(Waker::noop()));
             assert_eq!(polled, Poll::Ready(answer));
-            assert_eq!(pipeline.take_resubmission().is_some(), is_kept);
+            assert_eq!(shared_session.take_resubmission().is_some(), is_kept);
         }
     }
 

@@ -9,24 +9,24 @@ const READ: CommandKind = CommandKind::Read(Consistency::Linearizable, ReadSizeC
 const WIDE: CommandKind = CommandKind::Read(Consistency::Linearizable, ReadSizeClass::Wide);
 const ALONE: CommandKind = CommandKind::Read(Consistency::Linearizable, ReadSizeClass::Alone);
 
-fn answers(pipeline: &SharedSessionState) -> Vec<Reply> {
+fn answers(shared_session: &SharedSession) -> Vec<Reply> {
     let mut cx = Context::from_waker(Waker::noop());
     let mut out = Vec::new();
-    while let Poll::Ready(answer) = pipeline.poll_answer(&mut cx) {
+    while let Poll::Ready(answer) = shared_session.poll_answer(&mut cx) {
         out.push(answer.unwrap());
     }
     out
 }
 
-fn go(pipeline: &SharedSessionState, kind: CommandKind) -> ReplyHandle {
-    let CommandStartDecision::Go(waiter) = pipeline.enter(kind) else { panic!("held") };
-    waiter
+fn go(shared_session: &SharedSession, kind: CommandKind) -> ReplyHandle {
+    let StartDecision::Go(reply_handle) = shared_session.enter(kind) else { panic!("held") };
+    reply_handle
 }
 
-fn hold(pipeline: &SharedSessionState, kind: CommandKind) {
-    let CommandStartDecision::Hold(number) = pipeline.enter(kind) else { panic!("not held") };
-    let demand = WriteCostAndPriority::default();
-    pipeline.hold(CommandAwaitingPredecessors {
+fn hold(shared_session: &SharedSession, kind: CommandKind) {
+    let StartDecision::Hold(number) = shared_session.enter(kind) else { panic!("not held") };
+    let demand = WriteDemand::default();
+    shared_session.hold(QueuedCommand {
         number,
         kind,
         part: number.to_le_bytes().to_vec(),
@@ -36,19 +36,21 @@ fn hold(pipeline: &SharedSessionState, kind: CommandKind) {
 
 #[test]
 fn answers_come_in_the_order_of_submission_whatever_finishes_first() {
-    let pipeline = SharedSessionState::default();
-    let (first, second) = (go(&pipeline, CommandKind::Write), go(&pipeline, CommandKind::Write));
+    let shared_session = SharedSession::default();
+    let (first, second) =
+        (go(&shared_session, CommandKind::Write), go(&shared_session, CommandKind::Write));
     assert!(second.answer(Ok(Reply::Int(2)), 7).is_none());
-    assert_eq!(answers(&pipeline), []);
+    assert_eq!(answers(&shared_session), []);
     assert!(first.answer(Ok(Reply::Int(1)), 6).is_none());
-    assert_eq!(answers(&pipeline), [Reply::Int(1), Reply::Int(2)]);
-    assert_eq!((pipeline.outstanding(), pipeline.seen()), (0, 7));
+    assert_eq!(answers(&shared_session), [Reply::Int(1), Reply::Int(2)]);
+    assert_eq!((shared_session.outstanding(), shared_session.seen()), (0, 7));
 }
 
 #[test]
 fn later_writes_wait_for_a_write_that_runs_alone() {
-    let pipeline = SharedSessionState::default();
-    let (first, second) = (go(&pipeline, CommandKind::Write), go(&pipeline, CommandKind::Write));
+    let shared_session = SharedSession::default();
+    let (first, second) =
+        (go(&shared_session, CommandKind::Write), go(&shared_session, CommandKind::Write));
     let mut renewal = Vec::new();
     let call = quorate_api::OwnedCall::new(["VKV.LEASE", "KEEPALIVE", "1"]).unwrap();
     crate::encoding::entry::put_command(&mut renewal, &call.as_call());
@@ -56,37 +58,36 @@ fn later_writes_wait_for_a_write_that_runs_alone() {
     assert!(first.answer(Ok(Reply::Int(1)), 1).is_none());
     assert!(second.is_lone_renewal(&renewal));
     second.run_alone();
-    hold(&pipeline, CommandKind::Write);
+    hold(&shared_session, CommandKind::Write);
     assert!(second.answer(Ok(Reply::Int(2)), 2).is_some());
-    assert!(pipeline.release(false, &PipelinedWideReadCounter::default()).is_some());
+    assert!(shared_session.release(false, &WideReadCounter::default()).is_some());
 }
 
 #[test]
 fn a_waiter_that_is_forgotten_says_that_the_outcome_is_unknown() {
-    let pipeline = SharedSessionState::default();
-    drop(go(&pipeline, CommandKind::Write));
-    let answer = pipeline.poll_answer(&mut Context::from_waker(Waker::noop()));
+    let shared_session = SharedSession::default();
+    drop(go(&shared_session, CommandKind::Write));
+    let answer = shared_session.poll_answer(&mut Context::from_waker(Waker::noop()));
     assert!(matches!(answer, Poll::Ready(Err(Error::Unknown { .. }))));
 }
 
 #[test]
 fn what_is_held_behind_a_forgotten_waiter_is_answered_too() {
-    let pipeline = SharedSessionState::default();
-    let write = go(&pipeline, CommandKind::Write);
-    hold(&pipeline, READ);
+    let shared_session = SharedSession::default();
+    let write = go(&shared_session, CommandKind::Write);
+    hold(&shared_session, READ);
     drop(write);
     let mut cx = Context::from_waker(Waker::noop());
     for _ in 0..2 {
-        assert!(matches!(pipeline.poll_answer(&mut cx), Poll::Ready(Err(_))));
+        assert!(matches!(shared_session.poll_answer(&mut cx), Poll::Ready(Err(_))));
     }
-    assert_eq!(pipeline.outstanding(), 0);
+    assert_eq!(shared_session.outstanding(), 0);
 }
 
 #[test]
 fn answers_that_nobody_takes_are_bounded_where_they_have_memory_of_their_own() {
     let pool = Pool::with_limit(BUFFER_POOL_BYTES_MIN);
-    let pipelines =
-        [(); 2].map(|()| SharedSessionState::weighing(pool.clone(), ReplyMemoryOwnership::All));
+    let pipelines = [(); 2].map(|()| SharedSession::weighing(pool.clone(), ReplyOwnership::All));
     // The replies share one value, so that the test itself uses little memory.
     let value = bytes::Bytes::from(vec![0; pool.ceiling() * 2 / 5]);
     let reply = || {
@@ -114,8 +115,8 @@ fn answers_that_nobody_takes_are_bounded_where_they_have_memory_of_their_own() {
 
 #[test]
 fn a_client_with_large_answers_to_take_is_behind_with_what_it_asked_for_later() {
-    let pipeline = SharedSessionState::weighing(Pool::default(), ReplyMemoryOwnership::Remade);
-    let reads = [(); 4].map(|()| go(&pipeline, READ));
+    let shared_session = SharedSession::weighing(Pool::default(), ReplyOwnership::Remade);
+    let reads = [(); 4].map(|()| go(&shared_session, READ));
     let [first, second, third, last] = reads;
     let list = Ok(Reply::Array(vec![Reply::Nil; WEIGHED_BYTES_MIN]));
     // The client can't collect this reply before the first, which must therefore not wait for it.
@@ -125,7 +126,7 @@ fn a_client_with_large_answers_to_take_is_behind_with_what_it_asked_for_later() 
     let mut cx = Context::from_waker(Waker::noop());
     for is_behind in [true, true, false] {
         assert_eq!(last.is_behind(), is_behind);
-        assert!(pipeline.poll_answer(&mut cx).is_ready());
+        assert!(shared_session.poll_answer(&mut cx).is_ready());
     }
 }
 
@@ -133,7 +134,7 @@ fn a_client_with_large_answers_to_take_is_behind_with_what_it_asked_for_later() 
 fn a_read_lacks_space_only_for_a_large_reply_that_owns_its_memory() {
     let pool = Pool::with_limit(BUFFER_POOL_BYTES_MIN);
     let _others = pool.account().charge(2 * pool.limit());
-    let read = go(&SharedSessionState::weighing(pool.clone(), ReplyMemoryOwnership::Remade), READ);
+    let read = go(&SharedSession::weighing(pool.clone(), ReplyOwnership::Remade), READ);
     let copy = |bytes| Reply::Bulk(vec![0; bytes].into());
     let stored = copy(pool.limit());
     assert!(read.lacks_space_for(&stored) && read.is_behind());
@@ -145,64 +146,63 @@ fn a_read_lacks_space_only_for_a_large_reply_that_owns_its_memory() {
 #[test]
 fn answers_between_writes_that_make_a_value_anew_are_bounded_in_memory_too() {
     let pool = Pool::with_limit(BUFFER_POOL_BYTES_MIN);
-    let pipeline = SharedSessionState::weighing(pool.clone(), ReplyMemoryOwnership::Remade);
+    let shared_session = SharedSession::weighing(pool.clone(), ReplyOwnership::Remade);
     let stored = bytes::Bytes::from(vec![0; pool.ceiling() * 2 / 5]);
     let value = || Ok(Reply::Bulk(stored.clone()));
-    drop(go(&pipeline, READ).answer(value(), 1));
+    drop(go(&shared_session, READ).answer(value(), 1));
     assert_eq!(pool.used(), 0, "the engine has it, too");
-    pipeline.remakes();
+    shared_session.remakes();
     let pairs: Vec<_> =
-        (0..4).map(|_| (go(&pipeline, CommandKind::Write), place(&pipeline))).collect();
+        (0..4).map(|_| (go(&shared_session, CommandKind::Write), place(&shared_session))).collect();
     for (write, read) in pairs {
         drop(write.answer(Ok(Reply::Int(1)), 2));
         drop(read.answer(value(), 2));
     }
     let mut cx = Context::from_waker(Waker::noop());
-    let refused = std::iter::from_fn(|| match pipeline.poll_answer(&mut cx) {
+    let refused = std::iter::from_fn(|| match shared_session.poll_answer(&mut cx) {
         Poll::Ready(answer) => Some(answer.is_err()),
         Poll::Pending => None,
     });
     assert_eq!(refused.filter(|refused| *refused).count(), 1);
-    drop(go(&pipeline, READ).answer(value(), 3));
+    drop(go(&shared_session, READ).answer(value(), 3));
     assert_eq!(pool.used(), 0, "those writes are over");
 }
 
 #[test]
 fn a_read_waits_for_the_writes_before_it_and_holds_what_is_behind_it() {
-    let pipeline = SharedSessionState::default();
-    let write = go(&pipeline, CommandKind::Write);
-    hold(&pipeline, READ);
-    hold(&pipeline, CommandKind::Write);
-    assert!(pipeline.release(false, &PipelinedWideReadCounter::default()).is_none());
-    let pipeline = write.answer(Ok(Reply::Ok), 1).unwrap();
-    let (read, _) = pipeline.release(false, &PipelinedWideReadCounter::default()).unwrap();
+    let shared_session = SharedSession::default();
+    let write = go(&shared_session, CommandKind::Write);
+    hold(&shared_session, READ);
+    hold(&shared_session, CommandKind::Write);
+    assert!(shared_session.release(false, &WideReadCounter::default()).is_none());
+    let shared_session = write.answer(Ok(Reply::Ok), 1).unwrap();
+    let (read, _) = shared_session.release(false, &WideReadCounter::default()).unwrap();
     assert_eq!(read.kind(), READ);
     assert!(
-        pipeline.release(false, &PipelinedWideReadCounter::default()).is_none(),
+        shared_session.release(false, &WideReadCounter::default()).is_none(),
         "the write behind it waits for the read"
     );
-    let pipeline = read.answer(Ok(Reply::Nil), 1).unwrap();
-    let (write, _) = pipeline.release(false, &PipelinedWideReadCounter::default()).unwrap();
+    let shared_session = read.answer(Ok(Reply::Nil), 1).unwrap();
+    let (write, _) = shared_session.release(false, &WideReadCounter::default()).unwrap();
     assert!(write.kind().is_write());
     assert!(write.answer(Ok(Reply::Ok), 2).is_none());
-    assert_eq!(answers(&pipeline), [Reply::Ok, Reply::Nil, Reply::Ok]);
+    assert_eq!(answers(&shared_session), [Reply::Ok, Reply::Nil, Reply::Ok]);
 }
 
 /// Holds a read, and immediately places it between writes, as an unsent write batch allows.
-fn place(pipeline: &SharedSessionState) -> ReplyHandle {
-    hold(pipeline, READ);
-    pipeline.release(true, &PipelinedWideReadCounter::default()).unwrap().0
+fn place(shared_session: &SharedSession) -> ReplyHandle {
+    hold(shared_session, READ);
+    shared_session.release(true, &WideReadCounter::default()).unwrap().0
 }
 
 #[test]
 fn all_sessions_of_a_node_together_place_a_limited_number_of_wide_reads() {
-    let (views, [one, other]) =
-        (PipelinedWideReadCounter::default(), <[SharedSessionState; 2]>::default());
-    let place_wide = |pipeline: &SharedSessionState| {
-        hold(pipeline, WIDE);
-        pipeline.release(true, &views).map(|(waiter, _)| waiter)
+    let (views, [one, other]) = (WideReadCounter::default(), <[SharedSession; 2]>::default());
+    let place_wide = |shared_session: &SharedSession| {
+        hold(shared_session, WIDE);
+        shared_session.release(true, &views).map(|(reply_handle, _)| reply_handle)
     };
-    let _writes = [&one, &other].map(|pipeline| go(pipeline, CommandKind::Write));
+    let _writes = [&one, &other].map(|shared_session| go(shared_session, CommandKind::Write));
     let mut placed: Vec<_> = (0..VIEWS_MAX).map(|_| place_wide(&one).unwrap()).collect();
     assert!(placed.iter().all(ReplyHandle::is_placed));
     assert!(place_wide(&other).is_none());
@@ -212,29 +212,29 @@ fn all_sessions_of_a_node_together_place_a_limited_number_of_wide_reads() {
 
 #[test]
 fn a_read_behind_a_write_that_has_not_left_is_placed_and_holds_nobody() {
-    let pipeline = SharedSessionState::default();
-    let first = go(&pipeline, CommandKind::Write);
-    let read = place(&pipeline);
-    let second = go(&pipeline, CommandKind::Write);
+    let shared_session = SharedSession::default();
+    let first = go(&shared_session, CommandKind::Write);
+    let read = place(&shared_session);
+    let second = go(&shared_session, CommandKind::Write);
     assert!(read.is_placed() && !first.is_placed());
-    hold(&pipeline, ALONE);
+    hold(&shared_session, ALONE);
     assert!(
-        pipeline.release(true, &PipelinedWideReadCounter::default()).is_none(),
+        shared_session.release(true, &WideReadCounter::default()).is_none(),
         "this one runs a script"
     );
-    hold(&pipeline, READ);
+    hold(&shared_session, READ);
     assert!(
-        pipeline.release(true, &PipelinedWideReadCounter::default()).is_none(),
+        shared_session.release(true, &WideReadCounter::default()).is_none(),
         "nobody goes before what is held"
     );
-    for (waiter, reply) in [(first, Reply::Ok), (read, Reply::Nil)] {
-        assert!(waiter.answer(Ok(reply), 1).is_none());
+    for (reply_handle, reply) in [(first, Reply::Ok), (read, Reply::Nil)] {
+        assert!(reply_handle.answer(Ok(reply), 1).is_none());
     }
-    let pipeline = second.answer(Ok(Reply::Ok), 1).unwrap();
-    assert_eq!(answers(&pipeline), [Reply::Ok, Reply::Nil, Reply::Ok]);
+    let shared_session = second.answer(Ok(Reply::Ok), 1).unwrap();
+    assert_eq!(answers(&shared_session), [Reply::Ok, Reply::Nil, Reply::Ok]);
     let released = [
-        pipeline.release(true, &PipelinedWideReadCounter::default()).unwrap().0,
-        pipeline.release(true, &PipelinedWideReadCounter::default()).unwrap().0,
+        shared_session.release(true, &WideReadCounter::default()).unwrap().0,
+        shared_session.release(true, &WideReadCounter::default()).unwrap().0,
     ];
     assert!(
         released.iter().all(|read| !read.is_placed()),
@@ -244,23 +244,23 @@ fn a_read_behind_a_write_that_has_not_left_is_placed_and_holds_nobody() {
 
 #[test]
 fn a_write_takes_along_the_reads_that_wait_for_what_has_left() {
-    let pipeline = SharedSessionState::default();
-    let gone = go(&pipeline, CommandKind::Write);
+    let shared_session = SharedSession::default();
+    let gone = go(&shared_session, CommandKind::Write);
     for kind in [READ, READ, CommandKind::Write] {
-        assert!(pipeline.release_with_reads(&PipelinedWideReadCounter::default()).is_none());
-        hold(&pipeline, kind);
+        assert!(shared_session.release_with_reads(&WideReadCounter::default()).is_none());
+        hold(&shared_session, kind);
     }
-    let (reads, write) = pipeline.release_with_reads(&PipelinedWideReadCounter::default()).unwrap();
+    let (reads, write) = shared_session.release_with_reads(&WideReadCounter::default()).unwrap();
     assert_eq!(reads.iter().map(|(_, part)| part[0]).collect::<Vec<_>>(), [1, 2]);
     assert!(reads.iter().all(|(read, _)| read.is_placed()) && write.0.kind().is_write());
     // Nothing is held any more.
-    drop((reads, write, gone, go(&pipeline, CommandKind::Write)));
-    let writes: Vec<_> = (0..2).map(|_| go(&pipeline, CommandKind::Write)).collect();
+    drop((reads, write, gone, go(&shared_session, CommandKind::Write)));
+    let writes: Vec<_> = (0..2).map(|_| go(&shared_session, CommandKind::Write)).collect();
     for kind in [READ, ALONE, CommandKind::Write] {
-        hold(&pipeline, kind);
+        hold(&shared_session, kind);
     }
     assert!(
-        pipeline.release_with_reads(&PipelinedWideReadCounter::default()).is_none(),
+        shared_session.release_with_reads(&WideReadCounter::default()).is_none(),
         "one of them can't be placed"
     );
     drop(writes);
@@ -268,18 +268,18 @@ fn a_write_takes_along_the_reads_that_wait_for_what_has_left() {
 
 #[test]
 fn a_write_does_not_go_before_a_read_that_goes_by_itself() {
-    let pipeline = SharedSessionState::default();
-    let read = go(&pipeline, READ);
-    hold(&pipeline, CommandKind::Write);
-    assert!(pipeline.release_with_reads(&PipelinedWideReadCounter::default()).is_none());
-    assert!(pipeline.release(true, &PipelinedWideReadCounter::default()).is_none());
+    let shared_session = SharedSession::default();
+    let read = go(&shared_session, READ);
+    hold(&shared_session, CommandKind::Write);
+    assert!(shared_session.release_with_reads(&WideReadCounter::default()).is_none());
+    assert!(shared_session.release(true, &WideReadCounter::default()).is_none());
     drop(read);
 }
 
 #[test]
 fn reads_behind_one_that_is_executed_again_are_executed_again() {
-    let pipeline = SharedSessionState::default();
-    let [before, cold, hot, other_cold, last] = [(); 5].map(|()| go(&pipeline, READ));
+    let shared_session = SharedSession::default();
+    let [before, cold, hot, other_cold, last] = [(); 5].map(|()| go(&shared_session, READ));
     [&before, &cold, &other_cold].into_iter().for_each(ReplyHandle::leave_for_lane);
     hot.keep_part(7, b"hot");
     assert!(hot.answer(Ok(Reply::Int(-1)), 1).is_none());
@@ -287,13 +287,13 @@ fn reads_behind_one_that_is_executed_again_are_executed_again() {
     let mut retracted = cold.park(40);
     let hot = retracted.pop().unwrap();
     assert_eq!((hot.now_ms, &hot.part[..], retracted.len()), (7, &b"hot"[..], 0));
-    assert!(hot.waiter.park(40).is_empty());
+    assert!(hot.reply_handle.park(40).is_empty());
     assert_eq!([&before, &cold, &last].map(ReplyHandle::must_wait), [None, None, Some(40)]);
-    for (number, waiter) in (0..).zip([before, cold, hot.waiter]) {
-        assert_eq!(waiter.must_wait(), None);
-        assert!(waiter.answer(Ok(Reply::Int(number)), 2).is_none());
+    for (number, reply_handle) in (0..).zip([before, cold, hot.reply_handle]) {
+        assert_eq!(reply_handle.must_wait(), None);
+        assert!(reply_handle.answer(Ok(Reply::Int(number)), 2).is_none());
     }
-    assert_eq!(answers(&pipeline), [0, 1, 2].map(Reply::Int));
+    assert_eq!(answers(&shared_session), [0, 1, 2].map(Reply::Int));
 
     assert_eq!(other_cold.must_wait(), Some(0), "its result is from the older state");
     assert!(other_cold.park(0).is_empty());
@@ -302,30 +302,30 @@ fn reads_behind_one_that_is_executed_again_are_executed_again() {
 
 #[test]
 fn a_script_is_unmeasured_until_one_of_its_calls_has_completed() {
-    let pipeline = SharedSessionState::default();
-    pipeline.set_window(Rc::default());
+    let shared_session = SharedSession::default();
+    shared_session.set_window(Rc::default());
     let call = quorate_api::OwnedCall::new(["EVAL", "return 1", "0"]).unwrap();
-    let demand = WriteCostAndPriority::of_command(call.spec, call.args.as_args());
+    let demand = WriteDemand::of_command(call.spec, call.args.as_args());
     let lost = Err(Error::unknown("no leader"));
     for (is_unmeasured, answer) in [(true, lost), (true, Ok(Reply::Ok)), (false, Ok(Reply::Ok))] {
-        let CommandStartDecision::Go(waiter) = pipeline.enter_with(CommandKind::Write, demand)
+        let StartDecision::Go(reply_handle) = shared_session.enter_with(CommandKind::Write, demand)
         else {
             panic!()
         };
-        assert_eq!(waiter.is_unmeasured(), is_unmeasured);
-        drop(waiter.answer(answer, 1));
+        assert_eq!(reply_handle.is_unmeasured(), is_unmeasured);
+        drop(reply_handle.answer(answer, 1));
     }
 }
 
 #[test]
 fn no_write_starts_while_the_client_has_not_collected_large_replies() {
-    let pipeline = SharedSessionState::weighing(Pool::default(), ReplyMemoryOwnership::Remade);
-    pipeline.set_window(Rc::default());
+    let shared_session = SharedSession::weighing(Pool::default(), ReplyOwnership::Remade);
+    shared_session.set_window(Rc::default());
     let large = Reply::Bulk(vec![0; quorate_api::limits::PIPELINE_BYTES_MAX].into());
-    drop(go(&pipeline, CommandKind::Write).answer(Ok(large), 1));
-    hold(&pipeline, CommandKind::Write);
-    assert!(pipeline.join_queue(&PipelinedWideReadCounter::default()).is_none());
-    assert!(pipeline.release(false, &PipelinedWideReadCounter::default()).is_none());
-    assert_eq!(answers(&pipeline).len(), 1);
-    assert!(pipeline.release(false, &PipelinedWideReadCounter::default()).is_some());
+    drop(go(&shared_session, CommandKind::Write).answer(Ok(large), 1));
+    hold(&shared_session, CommandKind::Write);
+    assert!(shared_session.join_queue(&WideReadCounter::default()).is_none());
+    assert!(shared_session.release(false, &WideReadCounter::default()).is_none());
+    assert_eq!(answers(&shared_session).len(), 1);
+    assert!(shared_session.release(false, &WideReadCounter::default()).is_some());
 }

@@ -16,12 +16,10 @@ use std::ops::Range;
 use quorate_api::{Consistency, Error};
 use quorate_env::Mono;
 
-use super::{
-    CommandAwaitingPredecessors, CommandKind, ReplyHandle, SessionState, SharedSessionState,
-};
+use super::{CommandKind, QueuedCommand, ReplyHandle, SessionState, SharedSession};
 use crate::context::local::ReplicaContext;
 use crate::context::service::timeouts::Progress;
-use crate::context::service::{Action, Class};
+use crate::context::service::{Action, CommandClass};
 use crate::encoding::entry;
 
 const OVERTAKEN: &str = "a later command of this connection has overtaken this command, which \
@@ -40,18 +38,18 @@ pub(super) struct Wait {
     pub(super) retried: Range<u64>,
 }
 
-impl CommandAwaitingPredecessors {
+impl QueuedCommand {
     fn needs_leader(&self) -> bool {
         !matches!(self.kind, CommandKind::Read(Consistency::Stale { .. }, _))
     }
 
-    fn class(&self) -> Class {
+    fn class(&self) -> CommandClass {
         let grows = || entry::requests(&self.part).any(|(_, part)| part.needs_free_space());
         match self.kind {
-            CommandKind::Read(Consistency::Stale { .. }, _) => Class::StaleRead,
-            CommandKind::Read(..) => Class::Read,
-            CommandKind::Write | CommandKind::Staged if grows() => Class::GrowingWrite,
-            CommandKind::Write | CommandKind::Staged => Class::FreeingWrite,
+            CommandKind::Read(Consistency::Stale { .. }, _) => CommandClass::StaleRead,
+            CommandKind::Read(..) => CommandClass::Read,
+            CommandKind::Write | CommandKind::Staged if grows() => CommandClass::GrowingWrite,
+            CommandKind::Write | CommandKind::Staged => CommandClass::FreeingWrite,
         }
     }
 }
@@ -80,7 +78,7 @@ impl SessionState {
     }
 }
 
-impl SharedSessionState {
+impl SharedSession {
     /// Returns whether the session's queued commands may start. A suspended session first fails
     /// the commands that cannot be retried, and resumes if possible.
     #[inline]
@@ -93,7 +91,7 @@ impl SharedSessionState {
     fn try_resume(&self, on: &ReplicaContext) -> bool {
         let state = &mut *self.0.borrow_mut();
         state.fail_hopeless(on);
-        let must_wait = |first: &CommandAwaitingPredecessors| {
+        let must_wait = |first: &QueuedCommand| {
             !state.is_idle() || on.service.action(first.class()) == Action::Wait
         };
         if state.held.front().is_some_and(must_wait) {
@@ -109,17 +107,19 @@ impl SharedSessionState {
 impl ReplicaContext {
     /// Returns commands to their sessions, each with its encoding and in their original order. The
     /// commands must never have been proposed or forwarded, or else have been
-    /// [reclaimed](crate::commands::write::in_flight::InFlight::reclaim).
+    /// [reclaimed](crate::commands::write::in_flight::InFlightWrites::reclaim).
     pub(crate) fn take_back(&mut self, commands: Vec<(ReplyHandle, Vec<u8>)>, since: Mono) {
-        let sessions = Vec::from_iter(commands.iter().map(|(waiter, _)| waiter.pipeline.clone()));
-        for (mut waiter, part) in commands.into_iter().filter(|(it, _)| !it.is_placeholder) {
-            waiter.answered = true;
-            let ReplyHandle { number, kind, permit, .. } = waiter;
-            let state = &mut *waiter.pipeline.0.borrow_mut();
-            state.finish(&waiter, None);
+        let sessions = Vec::from_iter(
+            commands.iter().map(|(reply_handle, _)| reply_handle.shared_session.clone()),
+        );
+        for (mut reply_handle, part) in commands.into_iter().filter(|(it, _)| !it.is_placeholder) {
+            reply_handle.answered = true;
+            let ReplyHandle { number, kind, permit, .. } = reply_handle;
+            let state = &mut *reply_handle.shared_session.0.borrow_mut();
+            state.finish(&reply_handle, None);
             state.wait.is_unsorted |= state.held.back().is_some_and(|last| last.number > number);
             let demand = permit.demand();
-            state.held.push_back(CommandAwaitingPredecessors { number, kind, part, demand });
+            state.held.push_back(QueuedCommand { number, kind, part, demand });
         }
         for session in sessions {
             // Inserting each command at its position would take quadratic time.
@@ -134,30 +134,30 @@ impl ReplicaContext {
 
     /// Fails a command that has waited too long. The session's queued commands have waited behind
     /// it, and so do not get a timeout of their own.
-    pub(crate) fn expire(&mut self, waiter: ReplyHandle, since: Mono, error: &Error) {
-        self.suspend(waiter.pipeline.clone(), since);
-        self.answer(waiter, Err(error.clone()));
+    pub(crate) fn expire(&mut self, reply_handle: ReplyHandle, since: Mono, error: &Error) {
+        self.suspend(reply_handle.shared_session.clone(), since);
+        self.answer(reply_handle, Err(error.clone()));
     }
 
     /// Fails a read that has exceeded the ordinary timeout with `error`. The read of a job queue
     /// worker returns to its session instead.
     pub(crate) fn expire_read(
         &mut self,
-        waiter: ReplyHandle,
+        reply_handle: ReplyHandle,
         part: &[u8],
         since: Mono,
         error: &Error,
     ) {
-        if self.is_overdue(Progress::Waiting, since, waiter.is_for_worker()) {
-            self.expire(waiter, since, error);
+        if self.is_overdue(Progress::Waiting, since, reply_handle.is_for_worker()) {
+            self.expire(reply_handle, since, error);
         } else {
-            self.take_back(vec![(waiter, part.to_vec())], since);
+            self.take_back(vec![(reply_handle, part.to_vec())], since);
         }
     }
 
     /// Makes the queued commands of `session` wait for the service state, with a timeout that is
     /// counted from `since`.
-    pub(crate) fn suspend(&mut self, session: SharedSessionState, since: Mono) {
+    pub(crate) fn suspend(&mut self, session: SharedSession, since: Mono) {
         let mut state = session.0.borrow_mut();
         let Some(first) = state.held.front().map(|held| held.number) else { return };
         let wait = &mut state.wait;

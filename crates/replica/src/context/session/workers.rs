@@ -16,13 +16,13 @@ use quorate_api::Consistency;
 use quorate_api::audit::Actor;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
-use super::{CommandKind, ReplyHandle, SessionState, SharedSessionState};
+use super::{CommandKind, ReplyHandle, SessionState, SharedSession};
 
 /// Identifies the user and the host of a Redis connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-struct Application(u64);
+struct ClientKey(u64);
 
-impl Application {
+impl ClientKey {
     fn of(actor: &Actor) -> Option<Self> {
         if actor.protocol != "resp" {
             return None;
@@ -36,16 +36,16 @@ impl Application {
 /// The number of jobs in progress, for each application that has any. All client sessions of a
 /// replica share these counts.
 #[derive(Debug, Default)]
-pub(crate) struct JobCounts(RefCell<BTreeMap<Application, usize>>);
+pub(crate) struct JobCounts(RefCell<BTreeMap<ClientKey, usize>>);
 
 /// Counts one job as in progress until it is dropped.
 #[derive(Debug)]
-struct Job {
+struct JobGuard {
     counts: Rc<JobCounts>,
-    application: Application,
+    application: ClientKey,
 }
 
-impl Drop for Job {
+impl Drop for JobGuard {
     fn drop(&mut self) {
         let mut counts = self.counts.0.borrow_mut();
         match counts.get_mut(&self.application) {
@@ -60,21 +60,21 @@ impl Drop for Job {
 pub(super) struct Worker {
     /// `None` for the node's own sessions.
     counts: Option<Rc<JobCounts>>,
-    application: Option<Application>,
-    job: Option<Job>,
+    application: Option<ClientKey>,
+    job: Option<JobGuard>,
     /// One more than the number of the last command that was submitted during a job.
     commands_until: u64,
 }
 
 impl Worker {
     pub(super) fn identify(&mut self, actor: &Actor) {
-        self.application = Application::of(actor);
+        self.application = ClientKey::of(actor);
     }
 
     pub(super) fn begin_job(&mut self) {
         if let (Some(counts), Some(application)) = (&self.counts, self.application) {
             *counts.0.borrow_mut().entry(application).or_default() += 1;
-            self.job = Some(Job { counts: Rc::clone(counts), application });
+            self.job = Some(JobGuard { counts: Rc::clone(counts), application });
         }
     }
 
@@ -109,7 +109,7 @@ impl SessionState {
     }
 }
 
-impl SharedSessionState {
+impl SharedSession {
     /// Makes the session share the counts of jobs with the replica's other client sessions.
     pub(crate) fn set_job_counts(&self, counts: Rc<JobCounts>) {
         self.0.borrow_mut().worker.counts = Some(counts);
@@ -124,6 +124,6 @@ impl SharedSessionState {
 impl ReplyHandle {
     /// Returns whether a job queue worker has sent this command in the middle of a job.
     pub(crate) fn is_for_worker(&self) -> bool {
-        self.pipeline.0.borrow().is_for_worker(self.number, self.kind)
+        self.shared_session.0.borrow().is_for_worker(self.number, self.kind)
     }
 }

@@ -13,7 +13,7 @@ use crate::encoding::split::SplitConfChange;
 
 /// The kind of request that a logged command was a part of.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum EnclosingRequestKind {
+pub enum RequestKind {
     /// A standalone command.
     Nothing,
     /// A transaction between MULTI and EXEC.
@@ -32,7 +32,7 @@ pub struct LoggedWrite<'a> {
     /// The command's name and arguments, which may contain secrets.
     pub args: Args<'a>,
     /// The kind of request that contained the command.
-    pub within: EnclosingRequestKind,
+    pub within: RequestKind,
     /// The slots or other data that the router declared for the request, or `None` in an unsharded
     /// cluster.
     pub scope: Option<Scope>,
@@ -89,9 +89,9 @@ pub fn each_write(
     let (_, _, mut parts) = PartDecoder::of_entry(&entry.data, Vec::new())?;
     while let Some(part) = parts.next()? {
         let within = match part {
-            Part::Transaction { .. } => EnclosingRequestKind::Transaction,
-            Part::Tried { .. } => EnclosingRequestKind::Script,
-            _ => EnclosingRequestKind::Nothing,
+            Part::Transaction { .. } => RequestKind::Transaction,
+            Part::Tried { .. } => RequestKind::Script,
+            _ => RequestKind::Nothing,
         };
         let scope = parts.conditions().scope.map(|full| full.scope);
         for command in part.commands().iter().filter(|command| command.spec.is_write()) {

@@ -17,7 +17,7 @@ fn the_bytes_of_an_entry_are_fixed() {
     put_command(&mut out, &call(&["SET", "k", "v"]).as_call());
     put_housekeep(
         &mut out,
-        ExpiryCleanupLimits { expire_max: 16, clear_max: 32, indexing: Indexing::default() },
+        CleanupLimits { expire_max: 16, clear_max: 32, indexing: IndexingLimits::default() },
     );
     seal(&mut out, 0x1122, 0x33);
     let golden = [
@@ -94,7 +94,7 @@ fn a_forwarded_batch_is_counted_and_checked() {
     assert!(check_forwarded(&dangling).is_err());
     put_housekeep(
         &mut out,
-        ExpiryCleanupLimits { expire_max: 1, clear_max: 1, indexing: Indexing::default() },
+        CleanupLimits { expire_max: 1, clear_max: 1, indexing: IndexingLimits::default() },
     );
     assert!(check_forwarded(&out).is_err());
 }

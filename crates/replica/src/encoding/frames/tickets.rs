@@ -8,13 +8,13 @@ use quorate_consensus::{Index, Term};
 /// Identifies one request from a leader to a node to register its blocked commands. A new epoch
 /// cancels the node's earlier registrations.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct BlockedClientRegistrationEpoch {
+pub struct RegistrationEpoch {
     pub(crate) term: Term,
     pub(crate) number: u64,
 }
 
-fn read_epoch(reader: &mut WireReader) -> Result<BlockedClientRegistrationEpoch, DecodeError> {
-    Ok(BlockedClientRegistrationEpoch { term: Term(reader.varint()?), number: reader.varint()? })
+fn read_epoch(reader: &mut WireReader) -> Result<RegistrationEpoch, DecodeError> {
+    Ok(RegistrationEpoch { term: Term(reader.varint()?), number: reader.varint()? })
 }
 
 /// A message about blocked commands.
@@ -24,19 +24,19 @@ pub enum BlockedCommandMessage {
     /// them.
     Ask,
     /// From the leader: register your clients' blocked commands once you have applied `index`.
-    Call { epoch: BlockedClientRegistrationEpoch, index: Index },
+    Call { epoch: RegistrationEpoch, index: Index },
     /// To the leader: registers blocked commands, each encoded with its ID (ticket).
-    HandIn { epoch: BlockedClientRegistrationEpoch, tickets: Bytes },
+    HandIn { epoch: RegistrationEpoch, tickets: Bytes },
     /// To the leader: the client of the blocked command `ticket` no longer waits.
-    Back { epoch: BlockedClientRegistrationEpoch, ticket: u64 },
+    Back { epoch: RegistrationEpoch, ticket: u64 },
     /// From the leader: no entry after `index` retries the blocked command `ticket`.
     Forgotten { ticket: u64, index: Index },
     /// From the leader, since format 6: check whether the client of the blocked command `ticket` is
     /// connected.
-    Probe { epoch: BlockedClientRegistrationEpoch, ticket: u64 },
+    Probe { epoch: RegistrationEpoch, ticket: u64 },
     /// To the leader: the client of the blocked command `ticket` was still connected when this node
     /// handled the `Probe`.
-    Present { epoch: BlockedClientRegistrationEpoch, ticket: u64 },
+    Present { epoch: RegistrationEpoch, ticket: u64 },
 }
 
 impl BlockedCommandMessage {
@@ -91,8 +91,7 @@ mod tests {
 
     #[test]
     fn every_message_comes_back_as_it_was_sent() {
-        let (epoch, index) =
-            (BlockedClientRegistrationEpoch { term: Term(200), number: 3 }, Index(300));
+        let (epoch, index) = (RegistrationEpoch { term: Term(200), number: 3 }, Index(300));
         for message in [
             BlockedCommandMessage::Ask,
             BlockedCommandMessage::Call { epoch, index },

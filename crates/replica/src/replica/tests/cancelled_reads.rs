@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use quorate_api::OwnedCall;
-use quorate_engine::{Deferral, EngineError};
+use quorate_engine::{DeferReason, EngineError};
 use quorate_keyspace::Budget;
 
 use super::world::ReplicaFixture;
@@ -52,6 +52,6 @@ fn a_running_read_stops_at_its_next_record_when_it_is_cancelled() {
         let read = || view.read(&budget, view.timestamp_ms(), 0, call.spec, call.args.as_args());
         assert!(read().is_ok(), "{line}");
         cancelled.store(true, Ordering::Relaxed);
-        assert!(matches!(read(), Err(EngineError::Deferred(Deferral::Cancelled))), "{line}");
+        assert!(matches!(read(), Err(EngineError::Deferred(DeferReason::Cancelled))), "{line}");
     }
 }

@@ -7,7 +7,7 @@ use std::rc::Rc;
 use bytes::Bytes;
 use quorate_consensus::NodeId;
 use quorate_consensus::peers::{FrameKind, LinkKind};
-use quorate_consensus::snapshot::{PIECE_BYTES, SnapshotTransferPiece};
+use quorate_consensus::snapshot::{PIECE_BYTES, TransferPiece};
 
 use super::world::{ROUNDS_MAX, ReplicaFixture, ReplicaSetup, TICK_MS};
 use crate::encoding::frames::Frame;
@@ -120,8 +120,8 @@ impl Cluster {
 
     fn deliver(&mut self, from: NodeId, to: NodeId, kind: FrameKind, payload: Bytes) {
         if kind == FrameKind::Snapshot && self.receiver(from, to).is_some() {
-            let SnapshotTransferPiece { index, offset, total_bytes, .. } =
-                SnapshotTransferPiece::decode(payload.clone()).unwrap();
+            let TransferPiece { index, offset, total_bytes, .. } =
+                TransferPiece::decode(payload.clone()).unwrap();
             let (nth, all) =
                 (offset / PIECE_BYTES as u64 + 1, total_bytes.div_ceil(PIECE_BYTES as u64));
             self.show(

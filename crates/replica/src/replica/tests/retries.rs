@@ -10,28 +10,28 @@ use super::cluster::Cluster;
 use super::world::{ReplicaFixture, ReplicaSetup};
 use crate::context::disk_state::DiskState;
 use crate::context::session::{
-    CommandKind, CommandStartDecision, ReadSizeClass, ReplyHandle, SharedSessionState,
+    CommandKind, ReadSizeClass, ReplyHandle, SharedSession, StartDecision,
 };
 use crate::encoding::entry;
 
 const READ: CommandKind = CommandKind::Read(Consistency::Linearizable, ReadSizeClass::Keys);
 
 /// Starts a command in `session`, and returns it as a batch would hold it.
-fn start(session: &SharedSessionState, kind: CommandKind, line: &str) -> (ReplyHandle, Vec<u8>) {
-    let CommandStartDecision::Go(waiter) = session.enter(kind) else { panic!("{line} is held") };
+fn start(session: &SharedSession, kind: CommandKind, line: &str) -> (ReplyHandle, Vec<u8>) {
+    let StartDecision::Go(reply_handle) = session.enter(kind) else { panic!("{line} is held") };
     let mut part = Vec::new();
     entry::put_command(&mut part, &OwnedCall::new(line.split(' ')).unwrap().as_call());
-    (waiter, part)
+    (reply_handle, part)
 }
 
-fn leader() -> (ReplicaFixture, SharedSessionState) {
+fn leader() -> (ReplicaFixture, SharedSession) {
     let mut world = ReplicaFixture::new();
     world.pass_ms(60);
     let session = world.replica.open_session();
     (world, session)
 }
 
-fn answers(world: &mut ReplicaFixture, session: &SharedSessionState) -> Vec<Answer> {
+fn answers(world: &mut ReplicaFixture, session: &SharedSession) -> Vec<Answer> {
     world.work_off();
     let cx = &mut Context::from_waker(Waker::noop());
     let next = || match session.poll_answer(cx) {

@@ -22,7 +22,7 @@ use quorate_consensus::{GroupId, Index, NodeId, Pace, SnapshotMetadata, Term};
 use quorate_engine::{Engine, MemoryEngine, MemoryFactory};
 use quorate_env::clock::Sleep;
 use quorate_env::local::MemoryDisk;
-use quorate_env::net::Connecting;
+use quorate_env::net::ConnectFuture;
 use quorate_env::tasks::{Job as Work, Task};
 use quorate_env::{Clock, Disk, Env, Listener, Mono, Net, Rng, Tasks};
 use quorate_keyspace::KeyChange;
@@ -32,7 +32,7 @@ use crate::encoding::members::Member;
 use crate::encoding::shards::GroupShardingRole;
 use crate::storage::snapshots::DiskUsage;
 use crate::{
-    FatalError, JobRunner, OpaqueJobResult, Replica, ReplicaInit, Settings, SharedSessionState,
+    FatalError, JobRunner, OpaqueJobResult, Replica, ReplicaInit, Settings, SharedSession,
     StateMachine, SubscriberCounts, WorkerThreads,
 };
 
@@ -92,7 +92,7 @@ impl Net for TestEnv {
         Err(io::ErrorKind::Unsupported.into())
     }
 
-    fn connect(&self, _: &str) -> Connecting {
+    fn connect(&self, _: &str) -> ConnectFuture {
         Box::pin(async { Err(io::ErrorKind::Unsupported.into()) })
     }
 }
@@ -141,14 +141,14 @@ fn settings() -> Settings {
             history_bytes: None,
             busy_reply_threshold: Duration::from_secs(5),
         },
-        share: quorate_consensus::ReplicaResourceShare::WHOLE,
+        share: quorate_consensus::ResourceShare::WHOLE,
         snapshot_log_bytes: 256 << 20,
         entries_kept: 1024,
         scrub_every: Duration::from_secs(86_400),
         patience: Duration::from_secs(3),
         txn_limits: quorate_api::versioned::TxnLimits::DEFAULT,
         buffers: quorate_api::buffers::Pool::with_limit(quorate_api::limits::BUFFER_POOL_BYTES_MIN),
-        ledger: quorate_api::load::Ledger::default(),
+        ledger: quorate_api::load::LoadByUser::default(),
     }
 }
 
@@ -201,7 +201,7 @@ pub(super) struct ReplicaFixture {
     pub(super) replica: Replica,
     pub(super) finished: mpsc::Receiver<OpaqueJobResult>,
     /// The client sessions, with the names that the test script gives them.
-    pub(super) clients: Vec<(String, SharedSessionState)>,
+    pub(super) clients: Vec<(String, SharedSession)>,
     current: usize,
     /// The commands since MULTI.
     multi: Option<Vec<OwnedCall>>,
@@ -478,8 +478,8 @@ impl ReplicaFixture {
         self.work_off();
         self.show_status();
         let cx = &mut Context::from_waker(Waker::noop());
-        for (name, pipeline) in self.clients.clone() {
-            while let Poll::Ready(answer) = pipeline.poll_answer(cx) {
+        for (name, shared_session) in self.clients.clone() {
+            while let Poll::Ready(answer) = shared_session.poll_answer(cx) {
                 let text = answer.map_or_else(
                     |error| format!("({})", first_sentence(&error.to_string())),
                     |reply| show(&reply),
@@ -521,9 +521,9 @@ impl ReplicaFixture {
 
     /// Closes the connection of the current client.
     pub(super) fn hang_up(&mut self) {
-        let (_, pipeline) = self.clients.remove(self.current);
-        pipeline.abandon();
-        self.replica.session_left(&pipeline);
+        let (_, shared_session) = self.clients.remove(self.current);
+        shared_session.abandon();
+        self.replica.session_left(&shared_session);
     }
 
     pub(super) fn command(&mut self, text: &str) {
@@ -531,20 +531,20 @@ impl ReplicaFixture {
     }
 
     pub(super) fn submit(&mut self, words: Vec<&str>) {
-        let pipeline = self.clients[self.current].1.clone();
+        let shared_session = self.clients[self.current].1.clone();
         match (words[0], &mut self.multi) {
             ("MULTI", _) => self.multi = Some(Vec::new()),
             ("EXEC", multi) => {
                 let calls = multi.take().unwrap();
                 let transaction = Transaction { calls, ..Transaction::default() };
-                self.replica.submit_transaction(&pipeline, &transaction);
+                self.replica.submit_transaction(&shared_session, &transaction);
             }
             (_, Some(multi)) => multi.push(OwnedCall::new(words).unwrap()),
             (_, None) => {
                 let call =
                     OwnedCall::new(&words).unwrap_or_else(|| panic!("{words:?}: no command"));
                 let call = Call { consistency: Consistency::Configured, ..call.as_call() };
-                self.replica.submit(&pipeline, &call);
+                self.replica.submit(&shared_session, &call);
             }
         }
     }

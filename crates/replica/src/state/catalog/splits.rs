@@ -6,15 +6,15 @@ use quorate_api::namespace::NAMESPACES_FORMAT;
 use quorate_api::shards::{KeySet, ShardMap, Slots, Split};
 use quorate_consensus::Index;
 use quorate_consensus::codec::put_varint;
-use quorate_consensus::planted::{self, Planted};
+use quorate_consensus::planted::{self, PlantedBug};
 use quorate_engine::EngineError;
 use quorate_keyspace::Keyspace;
 
-use super::ReplicatedGroupMetadata;
+use super::Catalog;
 use crate::encoding::shards::{self, GroupShardingRole, Layout, Ownership};
 use crate::encoding::split::{self, LatestShardSplit, ShardSplitPhase, SplitConfChange};
 
-impl ReplicatedGroupMetadata {
+impl Catalog {
     /// Returns the most recent split in which this group was the parent or the new shard.
     #[inline]
     pub fn split(&self) -> Option<&LatestShardSplit> {
@@ -69,7 +69,7 @@ impl ReplicatedGroupMetadata {
         [split::RECORD, split::FORKED].iter().try_for_each(|name| keyspace.system_delete(name))
     }
 
-    /// Like [`ReplicatedGroupMetadata::settle`] for the root group, whose layout then consists only
+    /// Like [`Catalog::settle`] for the root group, whose layout then consists only
     /// of `map` and the quotas of its namespaces. An empty map removes the layout.
     pub(crate) fn settle_root(
         &mut self,
@@ -159,7 +159,7 @@ impl ReplicatedGroupMetadata {
                     Some(left) => self.keep(keyspace, left)?,
                     None => keyspace.keep_only(&KeySet::default(), true)?,
                 }
-                if planted::is(Planted::RemovalBeforeSplitEnds) {
+                if planted::is(PlantedBug::RemovalBeforeSplitEnds) {
                     keyspace.remove_foreign()?;
                 }
             }
@@ -180,7 +180,7 @@ impl ReplicatedGroupMetadata {
             },
         }
         if matches!(step, SplitConfChange::Fork | SplitConfChange::End | SplitConfChange::Adopt) {
-            if planted::is(Planted::RemovalByShortestPrefix) && self.ownership().is_some() {
+            if planted::is(PlantedBug::RemovalByShortestPrefix) && self.ownership().is_some() {
                 keyspace.keep_only(&super::planted::by_shortest_prefix(&self.keys()), false)?;
             }
             keyspace.remove_foreign()?;
@@ -200,17 +200,17 @@ impl ReplicatedGroupMetadata {
 mod tests {
     use quorate_api::shards::ShardId;
     use quorate_engine::MemoryEngine;
-    use quorate_keyspace::Moment;
+    use quorate_keyspace::EntryStamp;
 
     use super::*;
 
     #[test]
     fn a_plan_that_cannot_divide_the_shard_can_still_be_cancelled() {
         let mut keyspace = Keyspace::open(Box::new(MemoryEngine::new())).unwrap();
-        let mut catalog = ReplicatedGroupMetadata::load(&keyspace).unwrap();
+        let mut catalog = Catalog::load(&keyspace).unwrap();
         let map = ShardMap::even(1);
         let owner = map.owner(ShardId::FIRST).unwrap();
-        keyspace.begin(Moment { index: 1, timestamp_ms: 1, seed: 0 });
+        keyspace.begin(EntryStamp { index: 1, timestamp_ms: 1, seed: 0 });
         catalog.set_shards(&mut keyspace, GroupShardingRole::Shard(owner.clone())).unwrap();
         for (step, stage) in [
             (

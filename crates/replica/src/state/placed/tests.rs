@@ -48,17 +48,17 @@ fn entry() -> CommittedEntry {
     bytes.extend([part(&["INCR k"]), part(&["APPEND k !"])].concat());
     entry::put_housekeep(
         &mut bytes,
-        entry::ExpiryCleanupLimits {
+        entry::CleanupLimits {
             expire_max: 16,
             clear_max: 16,
-            indexing: quorate_keyspace::Indexing::default(),
+            indexing: quorate_keyspace::IndexingLimits::default(),
         },
     );
     entry::seal(&mut bytes, 1_000, 7);
     CommittedEntry { index: Index(1), term: Term(1), body: EntryBody::Normal(bytes.into()) }
 }
 
-fn apply(placed: &[BatchInterleavedReads]) -> (StateMachine, Vec<(ReplyDestination, Answer)>) {
+fn apply(placed: &[BatchReads]) -> (StateMachine, Vec<(ReplyDestination, Answer)>) {
     let mut machine = StateMachine::open(Box::new(MemoryEngine::new())).unwrap();
     let mut answers = Vec::new();
     machine

@@ -45,7 +45,7 @@ const BELIEVED_FOR: Duration = Duration::from_secs(5);
 
 /// A member's replication progress at one moment.
 #[derive(Clone, Copy, Debug)]
-struct ReplicationProgressSample {
+struct ProgressSample {
     at: Mono,
     /// The leader's last log index.
     last: Index,
@@ -70,7 +70,7 @@ struct MemberProgress {
     is_catching_up: bool,
     /// True if the log should be retained for the member, as far as there is space.
     is_awaited: bool,
-    since: Option<ReplicationProgressSample>,
+    since: Option<ProgressSample>,
     /// The explanation for operators, if the member replicates more slowly than clients write.
     too_slow: Option<String>,
 }
@@ -250,12 +250,8 @@ impl MemberProgress {
             (self.since, self.too_slow) = (None, None);
         } else if is_in_log {
             let (last, lacked_bytes) = (group.last().0, group.log_bytes_since(needs_after));
-            let sample = ReplicationProgressSample {
-                at: now,
-                last,
-                lacked_bytes,
-                sent_bytes: sender.sent_bytes(node),
-            };
+            let sample =
+                ProgressSample { at: now, last, lacked_bytes, sent_bytes: sender.sent_bytes(node) };
             // A member accepts no entries while it installs its snapshot, so that time says nothing
             // about its speed.
             let installs = progress.snapshot && sample.sent_bytes.is_none();
@@ -267,9 +263,9 @@ impl MemberProgress {
 
     /// Compares the bytes that the member has received since an earlier sample with the bytes
     /// written to the log meanwhile, and sets `too_slow`.
-    fn compare_speed(&mut self, group: &Group, sample: Option<ReplicationProgressSample>) {
+    fn compare_speed(&mut self, group: &Group, sample: Option<ProgressSample>) {
         let pair = self.since.zip(sample);
-        let is_alike = |(then, now): &(ReplicationProgressSample, ReplicationProgressSample)| {
+        let is_alike = |(then, now): &(ProgressSample, ProgressSample)| {
             then.sent_bytes.is_some() == now.sent_bytes.is_some()
                 && then.sent_bytes <= now.sent_bytes
         };

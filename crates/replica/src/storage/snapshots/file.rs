@@ -169,9 +169,9 @@ mod tests {
 
     use quorate_consensus::{GroupId, MembershipConfig};
     use quorate_engine::engine::Visitor;
-    use quorate_engine::{EngineStats, Found, MemoryEngine, Reader};
+    use quorate_engine::{EngineStats, FoundValue, MemoryEngine, Reader};
     use quorate_env::local::MemoryDisk;
-    use quorate_keyspace::Moment;
+    use quorate_keyspace::EntryStamp;
 
     use super::*;
 
@@ -179,7 +179,7 @@ mod tests {
     struct FailingEngine(MemoryEngine, ErrorKind);
 
     impl Reader for FailingEngine {
-        fn get(&self, key: &[u8]) -> Result<Option<Found<'_>>, EngineError> {
+        fn get(&self, key: &[u8]) -> Result<Option<FoundValue<'_>>, EngineError> {
             self.0.get(key)
         }
 
@@ -242,7 +242,7 @@ mod tests {
     #[test]
     fn whoever_reads_a_snapshot_learns_whether_the_engine_had_no_space_for_it() {
         let mut keyspace = Keyspace::open(Box::new(MemoryEngine::new())).unwrap();
-        keyspace.begin(Moment { index: 1, timestamp_ms: 1, seed: 0 });
+        keyspace.begin(EntryStamp { index: 1, timestamp_ms: 1, seed: 0 });
         keyspace.finish().unwrap();
         let disk = Arc::new(MemoryDisk::default());
         let store = SnapshotStore::open(disk, Path::new("/snapshots"), GroupId(1)).unwrap();

@@ -22,7 +22,7 @@ const REPLAYED_BYTES_MIN: u64 = 1024 * 1024;
 const TIDIED_EVERY: Duration = Duration::from_secs(1);
 
 #[derive(Default)]
-pub(crate) struct EngineFlushScheduler {
+pub(crate) struct FlushScheduler {
     /// The Raft configuration after each membership change that the engine has not yet made
     /// durable.
     pub(super) configurations: VecDeque<(Index, MembershipConfig)>,
@@ -37,7 +37,7 @@ pub(crate) struct EngineFlushScheduler {
     pub(super) replay_bytes: u64,
 }
 
-impl EngineFlushScheduler {
+impl FlushScheduler {
     /// Compacts the Raft log if the engine's durable index has advanced.
     pub(super) fn engine_worked(&mut self, on: &mut ReplicaContext) -> Result<(), FatalError> {
         let index = Index(on.keyspace().engine().durable_applied());

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use quorate_api::size;
-use quorate_consensus::planted::{self, Planted};
+use quorate_consensus::planted::{self, PlantedBug};
 use quorate_consensus::snapshot::{SnapshotError, SnapshotStore};
 use quorate_consensus::{Group, Index, SnapshotMetadata};
 use quorate_env::Mono;
@@ -34,7 +34,7 @@ pub(super) struct FailedSnapshot {
     state_bytes: u64,
 }
 
-pub(crate) struct SnapshotFileMaker {
+pub(crate) struct SnapshotBuilder {
     pub(super) store: SnapshotStore,
     /// The size of the state that is being written to a snapshot, or `None` if no snapshot is in
     /// progress.
@@ -52,7 +52,7 @@ pub(crate) struct SnapshotFileMaker {
     pub(super) replay_bytes: u64,
 }
 
-impl SnapshotFileMaker {
+impl SnapshotBuilder {
     /// Creates the snapshot maker. `bytes` is the size of the newest snapshot file in `store`.
     pub(super) fn new(store: SnapshotStore, bytes: u64) -> Self {
         let (making, pace, failed, checked_at, damaged, made, replay_bytes) = Default::default();
@@ -107,7 +107,7 @@ impl SnapshotFileMaker {
     pub(crate) fn make(&mut self, on: &mut ReplicaContext) {
         let index = on.applied();
         let Some(group) = &on.group else { return };
-        let index = if planted::is(Planted::SnapshotWithoutIndex) {
+        let index = if planted::is(PlantedBug::SnapshotWithoutIndex) {
             let oldest = group.snapshot().map_or(Index(0), |mark| mark.index).next();
             index.min(oldest.max(Index(index.0.saturating_sub(2))))
         } else {
@@ -124,7 +124,7 @@ impl SnapshotFileMaker {
         self.pace.begin(on.now());
         let mark =
             SnapshotMetadata { index, term, configuration: on.machine.configuration().clone() };
-        if planted::is(Planted::LogCutTooEarly)
+        if planted::is(PlantedBug::LogCutTooEarly)
             && let Some(group) = &mut on.group
         {
             group.compact(index).map_err(|error| tracing::error!(%error)).unwrap_or_default();

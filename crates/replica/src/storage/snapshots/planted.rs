@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use quorate_consensus::Index;
-use quorate_consensus::planted::{self, Planted};
+use quorate_consensus::planted::{self, PlantedBug};
 use quorate_engine::{EngineError, MemoryEngine};
 use quorate_keyspace::Keyspace;
 
@@ -38,7 +38,7 @@ pub(super) fn overlay(new: &Keyspace, old: &Keyspace) -> Result<Keyspace, Engine
 /// If the matching deliberate bug is enabled, gives the loaded state the wrong index, or clears the
 /// revisions of its keys.
 pub(super) fn misread(read: Keyspace, index: Index) -> Result<Keyspace, EngineError> {
-    if planted::is(Planted::SnapshotWithoutIndex) {
+    if planted::is(PlantedBug::SnapshotWithoutIndex) {
         let mut records = records_of(&[&read])?;
         // The state's own record also holds the index, after the format byte (see format.md).
         for (_, value) in records.iter_mut().filter(|(key, _)| **key == [0x01, 0x01]) {
@@ -48,7 +48,7 @@ pub(super) fn misread(read: Keyspace, index: Index) -> Result<Keyspace, EngineEr
         }
         return keyspace_of(records, index.0);
     }
-    if !planted::is(Planted::WatchNotRestored) {
+    if !planted::is(PlantedBug::WatchNotRestored) {
         return Ok(read);
     }
     let mut records = records_of(&[&read])?;

@@ -8,20 +8,20 @@ use std::time::Duration;
 use bytes::Bytes;
 use quorate_api::limits::VALUE_BYTES_MAX;
 use quorate_consensus::peers::{FrameKind, LinkKind};
-use quorate_consensus::planted::{self, Planted};
+use quorate_consensus::planted::{self, PlantedBug};
 use quorate_consensus::snapshot::{
-    CompletedTransfer, Receiver, SnapshotStore, SnapshotTransferPiece, encode_done,
+    CompletedTransfer, Receiver, SnapshotStore, TransferPiece, encode_done,
 };
 use quorate_consensus::{Index, NodeId, SnapshotMetadata};
 use quorate_env::Mono;
 use quorate_keyspace::Keyspace;
 
-use self::landing::{IncomingSnapshotStorage, SnapshotSink};
+use self::landing::{SinkFactory, SnapshotSink};
 use super::file::RestoredState;
 use super::planted::overlay;
 use crate::context::effects::FatalError;
 use crate::context::local::{ReplicaContext, reserve};
-use crate::context::memory_share::ReplicaMemoryBudget;
+use crate::context::memory_share::MemoryBudget;
 use crate::encoding::frames::Frame;
 use crate::storage::jobs::StorageJob;
 use crate::storage::snapshots::PersistenceMode;
@@ -63,7 +63,7 @@ struct IncomingTransfer {
 }
 
 pub(crate) struct SnapshotReceiver {
-    site: Arc<IncomingSnapshotStorage>,
+    sink_factory: Arc<SinkFactory>,
     receiver: Arc<Mutex<Receiver<SnapshotSink>>>,
     incoming: Option<IncomingTransfer>,
     /// The received bytes of the incoming snapshot, and its size if known.
@@ -79,16 +79,16 @@ impl SnapshotReceiver {
         let (factory, engine_dir) =
             (Arc::clone(&on.settings.factory), on.settings.engine_dir.clone());
         let is_durable = on.keyspace().engine().is_durable();
-        let site = Arc::new(IncomingSnapshotStorage { store, factory, engine_dir, is_durable });
+        let sink_factory = Arc::new(SinkFactory { store, factory, engine_dir, is_durable });
         let (receiver, incoming, arriving, restored, answer) = Default::default();
-        Self { site, receiver, incoming, arriving, restored, answer, installed: 0 }
+        Self { sink_factory, receiver, incoming, arriving, restored, answer, installed: 0 }
     }
 
     /// Queues a snapshot piece from the leader for the worker thread. Returns true if the piece was
     /// queued, in which case [`StorageJob::PieceTaken`] follows.
     pub(crate) fn take_piece(&mut self, on: &ReplicaContext, from: NodeId, payload: Bytes) -> bool {
         let payload_bytes = payload.len();
-        let piece = match SnapshotTransferPiece::decode(payload) {
+        let piece = match TransferPiece::decode(payload) {
             Ok(piece) if piece.group == on.id => piece,
             _ => {
                 tracing::warn!(
@@ -110,16 +110,19 @@ impl SnapshotReceiver {
         let before = self.incoming.take().filter(|it| (it.from, it.transfer) == (from, transfer));
         let reported_at = before.map_or(now, |it| it.reported_at);
         self.incoming = Some(IncomingTransfer { from, transfer, active_at: now, reported_at });
-        let (jobs, site, memory_max) = (on.jobs.clone(), Arc::clone(&self.site), memory_max(on));
+        let (jobs, sink_factory, memory_max) =
+            (on.jobs.clone(), Arc::clone(&self.sink_factory), memory_max(on));
         on.lanes.snapshot_receive.submit(Box::new(move || {
-            let taken = lock(&receiver).take(from, &piece, || site.open());
+            let taken = lock(&receiver).take(from, &piece, || sink_factory.open());
             drop(piece);
             // Report the piece before restoring the state, so that the node accepts pieces of the
             // next snapshot meanwhile.
             jobs.tell(StorageJob::PieceTaken(payload_bytes));
             let Some(taken) = taken.transpose() else { return };
-            let restored = taken.and_then(|(arrival, landing)| {
-                site.finish(landing, arrival.index, memory_max).map(|it| (arrival, it))
+            let restored = taken.and_then(|(arrival, snapshot_sink)| {
+                sink_factory
+                    .finish(snapshot_sink, arrival.index, memory_max)
+                    .map(|it| (arrival, it))
             });
             jobs.tell(StorageJob::Received { from, transfer, restored });
         }));
@@ -262,7 +265,7 @@ impl SnapshotReceiver {
             )));
         };
         self.installed += 1;
-        if planted::is(Planted::SnapshotOverlays) {
+        if planted::is(PlantedBug::SnapshotOverlays) {
             return Ok(overlay(&restored.keyspace, on.keyspace())?);
         }
         Ok(restored.keyspace)
@@ -278,7 +281,7 @@ fn report(on: &ReplicaContext, (to, transfer): (NodeId, u64), refusal: String) {
 /// own state. A larger state would probably get the process killed repeatedly, with no message that
 /// explains why.
 fn memory_max(on: &ReplicaContext) -> u64 {
-    let others = on.memory_share.as_ref().map_or(0, ReplicaMemoryBudget::others_data);
+    let others = on.memory_share.as_ref().map_or(0, MemoryBudget::others_data);
     memory_max_beside(others, on.own_memory_limit(), on.keyspace().used_bytes())
 }
 

@@ -8,8 +8,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use quorate_api::size;
 use quorate_consensus::peers::{FrameKind, LinkKind};
-use quorate_consensus::planted::{self, Planted};
-use quorate_consensus::snapshot::{SnapshotTransferPiece, decode_done};
+use quorate_consensus::planted::{self, PlantedBug};
+use quorate_consensus::snapshot::{TransferPiece, decode_done};
 use quorate_consensus::{NodeId, SnapshotMetadata};
 use quorate_engine::EngineError;
 use quorate_env::Mono;
@@ -61,8 +61,7 @@ impl OutgoingTransfer {
                 self.window.take_unsent()
         {
             let (group, term, bytes) = (on.id, on.term(), bytes.clone());
-            let piece =
-                SnapshotTransferPiece { group, term, index, transfer, offset, total_bytes, bytes };
+            let piece = TransferPiece { group, term, index, transfer, offset, total_bytes, bytes };
             if !on.links.send(to, LinkKind::Bulk, FrameKind::Snapshot, &|out| piece.encode(out)) {
                 self.asks_at = Some(on.now());
             }
@@ -297,7 +296,7 @@ impl SnapshotSender {
             (it.to, it.transfer) == (from, transfer) && it.asks_at.is_some()
         };
         let Some(sending) = self.sending.iter_mut().find(waits) else { return };
-        let skips = planted::is(Planted::ResumeSkipsLostPieces);
+        let skips = planted::is(PlantedBug::ResumeSkipsLostPieces);
         if offset == 0 || !(skips || sending.window.rewind(offset)) {
             return self.break_off(on, from);
         }

@@ -29,7 +29,7 @@ pub(super) enum SnapshotSource {
     /// This node's snapshot file.
     File(SnapshotPieceReader),
     /// The state as it was when the transfer began.
-    View(Box<StreamingSnapshotEncoder>),
+    View(Box<StreamingEncoder>),
 }
 
 impl SnapshotSource {
@@ -46,7 +46,7 @@ impl SnapshotSource {
 }
 
 /// Encodes a snapshot from a view of the state, piece by piece, during the transfer.
-pub(super) struct StreamingSnapshotEncoder {
+pub(super) struct StreamingEncoder {
     export: Export,
     encoder: SnapshotEncoder,
     /// The encoded bytes. The first `taken` bytes have already been returned as pieces.
@@ -57,7 +57,7 @@ pub(super) struct StreamingSnapshotEncoder {
     over: bool,
 }
 
-impl StreamingSnapshotEncoder {
+impl StreamingEncoder {
     pub(super) fn new(group: GroupId, keyspace: &Keyspace, mark: &SnapshotMetadata) -> Self {
         let (encoder, pending) = SnapshotEncoder::start(group, mark);
         let export = Export::new(keyspace.view());
@@ -96,7 +96,7 @@ impl StreamingSnapshotEncoder {
 mod tests {
     use quorate_consensus::{Index, MembershipConfig, Term};
     use quorate_engine::MemoryEngine;
-    use quorate_keyspace::Moment;
+    use quorate_keyspace::EntryStamp;
 
     use super::*;
     use crate::encoding::members::RECOVERED;
@@ -104,12 +104,12 @@ mod tests {
     #[test]
     fn the_pieces_of_a_large_value_each_hold_only_their_own_bytes() {
         let mut keyspace = Keyspace::open(Box::new(MemoryEngine::new())).unwrap();
-        keyspace.begin(Moment { index: 1, timestamp_ms: 1, seed: 0 });
+        keyspace.begin(EntryStamp { index: 1, timestamp_ms: 1, seed: 0 });
         keyspace.system_put(RECOVERED, vec![7; 8 * PIECE_BYTES].into()).unwrap();
         keyspace.finish().unwrap();
         let configuration = MembershipConfig::default();
         let mark = SnapshotMetadata { index: Index(1), term: Term(1), configuration };
-        let mut source = StreamingSnapshotEncoder::new(GroupId(1), &keyspace, &mark);
+        let mut source = StreamingEncoder::new(GroupId(1), &keyspace, &mark);
         let (mut end, mut total_bytes) = (0, u64::MAX);
         while let Some(piece) = source.next_piece().unwrap() {
             assert_eq!((piece.offset, total_bytes), (end, u64::MAX));

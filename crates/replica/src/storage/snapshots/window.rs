@@ -4,7 +4,7 @@
 
 use std::collections::VecDeque;
 
-use quorate_consensus::ReplicaResourceShare;
+use quorate_consensus::ResourceShare;
 use quorate_consensus::snapshot::PIECE_BYTES;
 
 use super::source::SnapshotPiece;
@@ -23,7 +23,7 @@ pub(super) struct ResendBuffer {
 }
 
 impl ResendBuffer {
-    pub(super) fn new(share: ReplicaResourceShare) -> Self {
+    pub(super) fn new(share: ResourceShare) -> Self {
         let pieces_max = PIECES_MAX.min(share.of(ALL_BYTES_MAX) / PIECE_BYTES);
         Self { pieces: VecDeque::new(), sent: 0, pieces_max }
     }
@@ -69,7 +69,7 @@ mod tests {
 
     #[test]
     fn it_goes_back_only_to_the_start_of_a_piece_that_it_still_has() {
-        let mut window = ResendBuffer::new(ReplicaResourceShare::WHOLE);
+        let mut window = ResendBuffer::new(ResourceShare::WHOLE);
         for offset in (0..200).step_by(2) {
             window.push(SnapshotPiece { offset, bytes: "ab".into(), total_bytes: u64::MAX });
             assert_eq!(window.take_unsent().map(|piece| piece.offset), Some(offset));

@@ -1,7 +1,7 @@
 //! Holds a connection's state for an RDB download with SYNC.
 
 use quorate_api::audit::OpenRecord;
-use quorate_api::backup::{Backing, Export};
+use quorate_api::backup::{BackupFuture, ExportOptions};
 use quorate_api::{Backup, Consistency};
 
 /// The options that the client has set with REPLCONF.
@@ -12,14 +12,14 @@ pub(crate) struct SyncOptions {
     pub(super) takes_mark: bool,
     /// `rdb-only 1`: the client expects no replication stream after the file.
     pub(super) is_file_only: bool,
-    pub(super) export: Export,
+    pub(super) export: ExportOptions,
     pub(super) consistency: Option<Consistency>,
 }
 
 /// The progress of the RDB transfer for SYNC.
 pub(crate) enum RdbTransferProgress {
     /// The export has been requested, but the node has not started to produce the file.
-    Asked(Backing, Option<OpenRecord>),
+    Asked(BackupFuture, Option<OpenRecord>),
     /// The file is being sent. `mark` is sent after the file to signal its end.
     Parts { file: Backup, mark: String },
 }

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use quorate_env::clock::Sleep;
 use quorate_env::disk::DirLock;
-use quorate_env::net::Connecting;
+use quorate_env::net::ConnectFuture;
 use quorate_env::tasks::Task;
 use quorate_env::{Clock, CpuTime, Disk, DiskFile, Env, Lane, Listener, Mono, Net, OpenMode, Rng};
 use quorate_env::{Tasks, Usage};
@@ -77,7 +77,7 @@ impl Net for StubServices {
     fn listen(&self, _: &str) -> io::Result<Box<dyn Listener>> {
         Err(io::ErrorKind::Unsupported.into())
     }
-    fn connect(&self, _: &str) -> Connecting {
+    fn connect(&self, _: &str) -> ConnectFuture {
         Box::pin(async { Err(io::ErrorKind::Unsupported.into()) })
     }
 }

@@ -8,9 +8,9 @@ use std::task::{Context, Poll, Waker};
 
 use bytes::Bytes;
 use quorate_api::acl::AclVersion;
-use quorate_api::acl::Roster;
-use quorate_api::api::Administering;
-use quorate_api::channels::{Inquiry, Told};
+use quorate_api::acl::SharedUsers;
+use quorate_api::api::AdminFuture;
+use quorate_api::channels::{PubSubQuery, PubSubReply};
 use quorate_api::shards::{ShardId, ShardStatus};
 use quorate_api::status::{MemberStatus, Role};
 use quorate_api::stub::Stub;
@@ -48,7 +48,7 @@ pub struct FakeNode {
     pub shard_leaders: RefCell<Vec<u64>>,
     pub is_loading: Cell<bool>,
     pub channels: Rc<FakeChannels>,
-    pub roster: Rc<Roster>,
+    pub roster: Rc<SharedUsers>,
 }
 
 impl FakeNode {
@@ -302,20 +302,20 @@ fn fits(pattern: &Topic, name: &[u8]) -> bool {
 /// Wraps the fake pub/sub service, and delays each of its responses by one poll.
 struct SlowChannels(Rc<FakeChannels>);
 
-fn later(told: Told) -> Told {
-    let Told::Now(answer) = told else { return told };
-    Told::Later(Box::pin(async {
+fn later(told: PubSubReply) -> PubSubReply {
+    let PubSubReply::Now(answer) = told else { return told };
+    PubSubReply::Later(Box::pin(async {
         quorate_env::tasks::yield_now().await;
         answer
     }))
 }
 
 impl Channels for SlowChannels {
-    fn send(&self, message: Message) -> Told {
+    fn send(&self, message: Message) -> PubSubReply {
         later(self.0.send(message))
     }
-    fn inquire(&self, inquiry: Inquiry) -> Told {
-        later(self.0.inquire(inquiry))
+    fn inquire(&self, pubsub_query: PubSubQuery) -> PubSubReply {
+        later(self.0.inquire(pubsub_query))
     }
     fn enter(&self) -> Box<dyn Subscriber> {
         self.0.enter()
@@ -502,7 +502,7 @@ impl FakeApi {
             ..Status::default()
         }
     }
-    fn administer(&self, request: AdminRequest) -> Administering {
+    fn administer(&self, request: AdminRequest) -> AdminFuture {
         let (index, replicas, timeout_ms) = match request {
             AdminRequest::Wait { index, replicas, timeout_ms } => (index, replicas, timeout_ms),
             AdminRequest::KillScript => return Box::pin(async { Ok(AdminReply::Done) }),

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use quorate_api::{Reply, ReplyError};
 use tempfile::TempDir;
 
-/// The commands that create the same keys as `support::Keys` has.
+/// The commands that create the same keys as `support::MockHost` has.
 const SETUP: [&str; 5] = [
     "SET text hello",
     "RPUSH list a b",

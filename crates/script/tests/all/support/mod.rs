@@ -4,11 +4,11 @@
 
 use bytes::Bytes;
 use quorate_api::{Reply, double};
-use quorate_script::{Halt, Host, LogLevel};
+use quorate_script::{Host, LogLevel, StopReason};
 
 /// A mock host that replies like a redis-server with a few keys.
 #[derive(Default)]
-pub(crate) struct Keys {
+pub(crate) struct MockHost {
     /// The messages from `redis.log`.
     pub(crate) logged: Vec<(LogLevel, Vec<u8>)>,
     /// The number of `go_on` calls that succeed before the script is halted.
@@ -18,8 +18,8 @@ pub(crate) struct Keys {
     pub(crate) seed: u64,
 }
 
-impl Host for Keys {
-    fn call(&mut self, args: &[Bytes]) -> Result<Reply, Halt> {
+impl Host for MockHost {
+    fn call(&mut self, args: &[Bytes]) -> Result<Reply, StopReason> {
         let bulk = |text: &str| Reply::bulk(text.as_bytes());
         let start =
             |word: &Bytes| String::from_utf8_lossy(&word[..word.len().min(64)]).to_lowercase();
@@ -45,15 +45,15 @@ impl Host for Keys {
             ["smembers", "set"] => Reply::Set(vec![bulk("member")]),
             ["zscore", "zset", "member"] => Reply::Double(1.5),
             ["ping"] => Reply::Simple("PONG".into()),
-            ["kill"] => return Err(Halt::Killed),
-            ["cold"] => return Err(Halt::Cold),
+            ["kill"] => return Err(StopReason::Killed),
+            ["cold"] => return Err(StopReason::Cold),
             _ => Reply::err("Unknown Redis command called from script"),
         })
     }
 
-    fn go_on(&mut self) -> Result<(), Halt> {
+    fn go_on(&mut self) -> Result<(), StopReason> {
         if let Some(patience) = &mut self.patience {
-            *patience = patience.checked_sub(1).ok_or(Halt::TooLong)?;
+            *patience = patience.checked_sub(1).ok_or(StopReason::TooLong)?;
         }
         self.asked += 1;
         Ok(())

@@ -17,7 +17,7 @@ use crate::machine::requests::{ShardRequest, codec};
 use crate::machine::{Machine, run_on};
 
 /// The context in which this node validates a request to add shards.
-pub(super) struct Checks<'a> {
+pub(super) struct Validator<'a> {
     pub(super) env: &'a Env,
     pub(super) root: &'a Node,
     /// `None` until the root group has a shard layout.
@@ -30,7 +30,7 @@ fn unexpected(reply: &AdminReply) -> Error {
     Error::not_applied(format!("unexpected response from the leader: {reply:?}"))
 }
 
-impl Checks<'_> {
+impl Validator<'_> {
     /// Returns the reason why the cluster cannot reach the target of `next`, if there is a reason.
     pub(super) async fn refusal(
         &self,

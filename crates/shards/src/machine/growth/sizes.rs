@@ -11,7 +11,7 @@ use quorate_api::shards::{ShardId, Slots};
 
 use crate::machine::overview::ClusterOverview;
 use crate::machine::requests::{ShardRequest, codec};
-use crate::machine::{Machine, Work};
+use crate::machine::{Machine, OperationKey};
 
 /// A shard with less data than this is ranked and split by slot count instead of by data size,
 /// because so few keys do not predict the distribution of future keys.
@@ -53,7 +53,7 @@ pub(super) fn of(machine: &Machine, overview: &ClusterOverview) -> Result<Option
     let leaderless =
         shards.find(|shard| status(*shard).is_none_or(|reported| reported.leader == 0));
     let sampler = machine.clone();
-    machine.spawn_exclusive(Work::Sample, async move {
+    machine.spawn_exclusive(OperationKey::Sample, async move {
         for (shard, slots) in unsampled {
             let found = sampler.sample_median(shard, &slots).await;
             tracing::debug!(?found, "the middle and the size of shard {shard}");

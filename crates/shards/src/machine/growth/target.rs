@@ -6,7 +6,7 @@ use quorate_api::namespace::{NamespaceId, Namespaces};
 use quorate_api::prefix::Prefix;
 use quorate_api::shards::{ShardId, ShardMap, Slots, Split};
 use quorate_api::slot::slot;
-use quorate_node::shards::{Layout, RequestedSplitOutcome};
+use quorate_node::shards::{Layout, SplitDecision};
 
 /// Returns the shards of the namespace that has exactly `prefixes`, if that namespace exists.
 pub(super) fn shards_of(map: &ShardMap, prefixes: &[Prefix]) -> Vec<ShardId> {
@@ -80,7 +80,7 @@ pub(super) fn set(layout: &Layout, prefixes: &[Prefix], shards: u16) -> Result<L
     if !(1..=SHARDS_MAX).contains(&usize::from(shards)) {
         return Err(out_of_range());
     }
-    let running = layout.split.as_ref().filter(|_| layout.wish == RequestedSplitOutcome::GoOn);
+    let running = layout.split.as_ref().filter(|_| layout.wish == SplitDecision::GoOn);
     let planned = running.and_then(|plan| layout.map.after(plan));
     let map = planned.as_ref().unwrap_or(&*layout.map);
     let count = u16::try_from(shards_of(map, prefixes).len()).unwrap_or(u16::MAX);

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_api::backup::{Export, Target};
+use quorate_api::backup::{ExportOptions, Target};
 use quorate_api::log::{Command, Entry, Excerpt};
 use quorate_api::namespace::Namespaces;
 use quorate_api::{AdminReply, AdminRequest, Error};
@@ -128,10 +128,10 @@ impl ShardRequest {
     }
 }
 
-fn read_export(reader: &mut WireReader) -> Result<Option<Export>, DecodeError> {
+fn read_export(reader: &mut WireReader) -> Result<Option<ExportOptions>, DecodeError> {
     let Some(at) = read_size::<usize>(reader)?.checked_sub(1) else { return Ok(None) };
     let target = *Target::ALL.get(at).ok_or(DecodeError::Range)?;
-    Ok(Some(Export { target, is_functions_only: false }))
+    Ok(Some(ExportOptions { target, is_functions_only: false }))
 }
 
 fn unreadable(error: DecodeError) -> Error {
@@ -268,7 +268,7 @@ mod tests {
         for request in admin.map(ShardRequest::Admin).into_iter().chain(others) {
             assert_eq!(ShardRequest::decode(request.encode(at(0)).into(), at(0)), Ok(request));
         }
-        let export = Some(Export { target: Target::Valkey, is_functions_only: false });
+        let export = Some(ExportOptions { target: Target::Valkey, is_functions_only: false });
         let consistency = quorate_api::Consistency::Linearizable;
         for (version, bytes) in [(0, &[6_u8, 9, 4, 1][..]), (7, &[6, 9, 4, 1, 7][..])] {
             let part = PartRequest { export, consistency, slots: 9, version, is_remote: true };

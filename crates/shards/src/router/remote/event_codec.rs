@@ -4,8 +4,8 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_api::audit::{Record, Subject};
-use quorate_api::functions::Running;
+use quorate_api::audit::{Category, Record};
+use quorate_api::functions::RunningFunction;
 use quorate_api::limits::OUTPUT_BYTES_MAX;
 use quorate_api::reply::ReplyCause;
 use quorate_api::{Answer, OwnedArgs, Reply};
@@ -16,7 +16,7 @@ use quorate_node::shards::links::{DecodeError, WireReader, failure, put_bytes, p
 use super::request_codec::{put_actor, put_session, read_actor, read_copy, read_session};
 use crate::fields::{put_list, put_option, put_time, read_list, read_option, read_size, read_time};
 use crate::machine::connections::LARGEST_MESSAGE_BYTES;
-use crate::router::exchange::{SessionId, Waiting};
+use crate::router::exchange::{SessionId, WaitState};
 
 /// The maximum size of an encoded reply. A larger reply would exceed every client's output limit
 /// anyway, so it is replaced with an error.
@@ -33,11 +33,11 @@ const DISCONNECT: u8 = 7;
 /// The tag of a response that contains a reply. The tags of failed requests start at 10.
 const REPLY: u8 = 0;
 
-const WAIT_STATES: [Waiting; 3] = [Waiting::No, Waiting::MayBeServed, Waiting::Unserved];
+const WAIT_STATES: [WaitState; 3] = [WaitState::No, WaitState::MayBeServed, WaitState::Unserved];
 
 /// The status that a member reports to a remote router: the currently running function, if any, and
 /// the root group revision up to which the shard has copied all users, functions and settings.
-pub(super) type RemoteReport = (Option<Running>, u64);
+pub(super) type RemoteReport = (Option<RunningFunction>, u64);
 
 #[derive(Debug, Default, PartialEq)]
 pub(super) struct MemberMessage {
@@ -63,7 +63,7 @@ pub(super) struct MemberMessage {
 #[derive(Debug, PartialEq)]
 pub(super) enum RemoteEvent {
     Answer { answer: Answer, execution_time: Duration, large: Option<LargeResponse> },
-    Waiting(Waiting),
+    Waiting(WaitState),
     Invalidation(Option<Vec<Bytes>>),
     Resolved(OwnedArgs),
     Retired,
@@ -115,13 +115,13 @@ impl MemberMessage {
         let running = |reader: &mut WireReader| {
             let name = read_copy(reader)?;
             let command = read_list(reader, read_copy)?;
-            Ok(Running { name, command, duration: read_time(reader)? })
+            Ok(RunningFunction { name, command, duration: read_time(reader)? })
         };
         let flush = |reader: &mut WireReader| {
             let actor = read_option(reader, read_actor)?;
             let db = read_option(reader, WireReader::u8)?;
             let detail = read_option(reader, WireReader::text)?;
-            Ok(Record { actor, db, detail, ..Record::new(Subject::Flush, reader.text()?) })
+            Ok(Record { actor, db, detail, ..Record::new(Category::Flush, reader.text()?) })
         };
         let reader = &mut WireReader::new(bytes);
         let message = Self {

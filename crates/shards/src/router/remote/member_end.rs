@@ -14,15 +14,15 @@ use std::task::{Context, Poll};
 
 use quorate_api::Error;
 use quorate_api::audit::{Audit, AuditStats, Outcome, Record, Sink};
-use quorate_api::delivery::{Presence, Recipient};
+use quorate_api::delivery::{ClientPresence, Recipient};
 use quorate_api::limits::ENTRY_COMMANDS_MAX;
 use tokio::sync::oneshot;
 
 use super::event_codec::{LargeResponse, MemberMessage, RemoteEvent, RemoteReport};
-use super::pump::{LARGE_BYTES, Pump};
+use super::pump::{FramedLink, LARGE_BYTES};
 use super::request_codec::RouterMessage;
 use crate::router::exchange::{
-    BoxedRequest, Caller, Event, Exchange, Request, Reservation, Response, SessionId,
+    BoxedRequest, Event, Exchange, Request, Reservation, Response, SessionId, SessionSettings,
 };
 
 /// The member stops reading from the connection while this many bytes of requests are waiting to be
@@ -36,7 +36,7 @@ const EVENTS_MAX: usize = 1024;
 const FLUSHES_MAX: usize = ENTRY_COMMANDS_MAX / 16;
 
 pub(super) struct MemberEnd {
-    pump: Pump<RouterMessage>,
+    pump: FramedLink<RouterMessage>,
     exchange: Arc<Exchange>,
     events: VecDeque<(SessionId, Event)>,
     /// The memory reservations of large responses that clients have not read yet, by ticket number.
@@ -113,10 +113,10 @@ impl RemoteRecipient {
 }
 
 impl Recipient for RemoteRecipient {
-    fn check(&self) -> Presence {
+    fn check(&self) -> ClientPresence {
         let (sender, answer) = oneshot::channel();
         self.send(Event::Probe(sender));
-        Presence::Asked(answer)
+        ClientPresence::Asked(answer)
     }
 
     fn disconnect(&self) {
@@ -125,7 +125,7 @@ impl Recipient for RemoteRecipient {
 }
 
 impl MemberEnd {
-    pub(super) fn new(pump: Pump<RouterMessage>, exchange: Arc<Exchange>) -> Self {
+    pub(super) fn new(pump: FramedLink<RouterMessage>, exchange: Arc<Exchange>) -> Self {
         let flushes = Arc::new(AuditBuffer {
             records: Mutex::default(),
             exchange: Arc::downgrade(&exchange),
@@ -218,7 +218,7 @@ impl MemberEnd {
     /// node.
     fn attach_proxy(&self, session: SessionId, request: &mut BoxedRequest) {
         match request {
-            BoxedRequest::Caller(Caller { sender: Some(sender), .. }) => {
+            BoxedRequest::Caller(SessionSettings { sender: Some(sender), .. }) => {
                 sender.audit = Audit::new(Arc::<AuditBuffer>::clone(&self.flushes));
             }
             BoxedRequest::Recipient(recipient) => {

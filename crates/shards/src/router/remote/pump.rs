@@ -20,7 +20,7 @@ pub(super) const LARGE_BYTES: usize = 1024 * 1024;
 type Job<T> = Pin<Box<dyn Future<Output = T>>>;
 
 /// One end of a connection, which sends encoded messages and receives messages of type `T`.
-pub(super) struct Pump<T> {
+pub(super) struct FramedLink<T> {
     pub(super) env: Env,
     pub(super) connection: Connection,
     worker: Arc<Worker>,
@@ -28,7 +28,7 @@ pub(super) struct Pump<T> {
     decoding: Option<Job<Result<T, DecodeError>>>,
 }
 
-impl<T: Send + 'static> Pump<T> {
+impl<T: Send + 'static> FramedLink<T> {
     pub(super) fn new(env: &Env, connection: Connection, worker: Arc<Worker>) -> Self {
         Self { env: env.clone(), connection, worker, encoding: None, decoding: None }
     }
@@ -63,7 +63,7 @@ impl<T: Send + 'static> Pump<T> {
     }
 
     /// Encodes and queues an outgoing message of about `weight` bytes. Call this only after
-    /// [`Pump::flush`] has returned true, so that messages stay in order.
+    /// [`FramedLink::flush`] has returned true, so that messages stay in order.
     pub(super) fn send(
         &mut self,
         weight: usize,

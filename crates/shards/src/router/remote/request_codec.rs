@@ -17,7 +17,7 @@ use crate::fields::{
     put_consistency, put_list, put_option, read_consistency, read_list, read_option, read_size,
     read_word,
 };
-use crate::router::exchange::{Batch, BoxedRequest, Caller, Request, SessionId};
+use crate::router::exchange::{Batch, BoxedRequest, Request, SessionId, SessionSettings};
 
 /// The limit on session indexes received from a peer, because the member's session table grows to
 /// the highest index. No real node has this many clients.
@@ -155,7 +155,7 @@ fn read_batch(reader: &mut WireReader, message: &[u8]) -> Result<Batch, DecodeEr
 
 fn put_boxed(out: &mut Vec<u8>, boxed: &BoxedRequest) {
     match boxed {
-        BoxedRequest::Caller(Caller { consistency, acl_version, sender }) => {
+        BoxedRequest::Caller(SessionSettings { consistency, acl_version, sender }) => {
             out.push(CALLER);
             put_option(out, *consistency, put_consistency);
             put_option(out, acl_version.map(|it| it.0), put_varint);
@@ -203,7 +203,7 @@ fn read_boxed(reader: &mut WireReader, tag: u8) -> Result<BoxedRequest, DecodeEr
         Ok(Watch { db, key, revision: reader.varint()?, seen: reader.varint()? })
     };
     Ok(match tag {
-        CALLER => BoxedRequest::Caller(Caller {
+        CALLER => BoxedRequest::Caller(SessionSettings {
             consistency: read_option(reader, read_consistency)?,
             acl_version: read_option(reader, WireReader::varint)?.map(AclVersion),
             sender: read_option(reader, read_actor)?

@@ -16,14 +16,14 @@ use std::task::{Context, Poll};
 use bytes::Bytes;
 use quorate_api::Answer;
 use quorate_api::audit::{Audit, Outcome};
-use quorate_api::delivery::{Presence, Recipient};
+use quorate_api::delivery::{ClientPresence, Recipient};
 use tokio::sync::oneshot;
 
 use super::event_codec::{LargeResponse, MemberMessage, RemoteEvent};
-use super::pump::Pump;
+use super::pump::FramedLink;
 use super::request_codec::{self, RouterMessage};
 use crate::router::exchange::{
-    Batch, BoxedRequest, Event, Exchange, Request, Response, SessionId, Signal,
+    Batch, BoxedRequest, Event, Exchange, Request, Response, SessionId, SessionWaker,
 };
 
 /// Whether the connection to a remote member is in use. Batches are sent only while it is `Active`.
@@ -42,7 +42,7 @@ enum Mode {
 }
 
 pub(super) struct RouterEnd {
-    pump: Pump<MemberMessage>,
+    pump: FramedLink<MemberMessage>,
     /// A weak reference, so that the router can close the connection by dropping the exchange.
     exchange: Weak<Exchange>,
     mode: Mode,
@@ -78,7 +78,7 @@ fn session_key(id: SessionId) -> (usize, u64) {
 
 impl RouterEnd {
     pub(super) fn new(
-        pump: Pump<MemberMessage>,
+        pump: FramedLink<MemberMessage>,
         exchange: &Arc<Exchange>,
         applied_index: Arc<AtomicU64>,
         receipt: Option<oneshot::Sender<u64>>,
@@ -255,11 +255,11 @@ impl RouterEnd {
             // The router delivers an invalidation immediately, so an empty memory reservation is
             // enough.
             RemoteEvent::Invalidation(keys) => {
-                Event::Invalidation(keys, Signal::new(exchange, 0).reserve(0))
+                Event::Invalidation(keys, SessionWaker::new(exchange, 0).reserve(0))
             }
             RemoteEvent::Probe => {
                 let presence = self.recipients.get(&session_key(id)).map(|client| client.check());
-                self.presence.push(matches!(presence, Some(Presence::Known(true))));
+                self.presence.push(matches!(presence, Some(ClientPresence::Known(true))));
                 return None;
             }
             RemoteEvent::Disconnect => {
@@ -294,7 +294,7 @@ impl RouterEnd {
             self.released_tickets.push(large.ticket);
             return Err(error).into();
         }
-        let reservation = Signal::reserve_and_notify(exchange, large.ticket, large.bytes);
+        let reservation = SessionWaker::reserve_and_notify(exchange, large.ticket, large.bytes);
         Response { reservation: Some(reservation), ..answer.into() }
     }
 }

@@ -10,9 +10,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_api::acl::AclVersion;
-use quorate_api::audit::{Actor, Audit, AuditStats, Outcome, Record, Sender, Sink, Subject};
+use quorate_api::audit::{Actor, Audit, AuditStats, Category, Outcome, Record, Sender, Sink};
 use quorate_api::buffers::{Account, Pool};
-use quorate_api::functions::Running;
+use quorate_api::functions::RunningFunction;
 use quorate_api::limits::VALUE_BYTES_MAX;
 use quorate_api::scope::Scope;
 use quorate_api::{
@@ -29,7 +29,8 @@ use super::request_codec::RouterMessage;
 use super::*;
 use crate::machine::connections::LARGEST_MESSAGE_BYTES;
 use crate::router::exchange::{
-    Batch, BoxedRequest, Caller, Event, Request, Response, SessionId, Signal, Waiting,
+    Batch, BoxedRequest, Event, Request, Response, SessionId, SessionSettings, SessionWaker,
+    WaitState,
 };
 
 const BEAT: Duration = Duration::from_secs(1);
@@ -77,9 +78,9 @@ impl Lane for ManualRuntime {
     }
 }
 
-struct Flag(AtomicBool);
+struct WakeFlag(AtomicBool);
 
-impl Wake for Flag {
+impl Wake for WakeFlag {
     fn wake(self: Arc<Self>) {
         self.0.store(true, Ordering::Relaxed);
     }
@@ -89,7 +90,7 @@ struct Link {
     router: Arc<Exchange>,
     relay: Arc<Exchange>,
     applied_index: Arc<AtomicU64>,
-    tasks: Vec<(Task, Arc<Flag>)>,
+    tasks: Vec<(Task, Arc<WakeFlag>)>,
     network: Network,
     runtime: ManualRuntime,
 }
@@ -114,14 +115,14 @@ impl Link {
         let [router, relay] = [(); 2].map(|()| Arc::new(Exchange::new(Account::default())));
         let applied_index = Arc::default();
         let near = RouterEnd::new(
-            Pump::new(&env, near, Arc::default()),
+            FramedLink::new(&env, near, Arc::default()),
             &router,
             Arc::clone(&applied_index),
             None,
         );
-        let far = MemberEnd::new(Pump::new(&env, far, Arc::default()), Arc::clone(&relay));
+        let far = MemberEnd::new(FramedLink::new(&env, far, Arc::default()), Arc::clone(&relay));
         let tasks: [Task; 2] = [Box::pin(near.run()), Box::pin(far.run(|| 77))];
-        let tasks = tasks.into_iter().map(|task| (task, Arc::new(Flag(true.into())))).collect();
+        let tasks = tasks.into_iter().map(|task| (task, Arc::new(WakeFlag(true.into())))).collect();
         Self { router, relay, applied_index, tasks, network, runtime }
     }
 
@@ -247,12 +248,12 @@ fn every_boxed_request() -> Batch {
     let sender = Some(Sender { actor: actor(), audit: Audit::default() });
     let watches = vec![Watch { db: 1, key: "w".into(), revision: 5, seen: Watch::OF_IMPORT }];
     boxed_batch([
-        BoxedRequest::Caller(Caller {
+        BoxedRequest::Caller(SessionSettings {
             consistency: Some(consistency),
             acl_version: Some(AclVersion(u64::MAX)),
             sender,
         }),
-        BoxedRequest::Caller(Caller::default()),
+        BoxedRequest::Caller(SessionSettings::default()),
         BoxedRequest::Call(Scope::Databases.into(), set.clone()),
         BoxedRequest::Transact(
             Scope::Slots { first: 1, last: 16383 }.into(),
@@ -280,12 +281,13 @@ fn every_event() -> MemberMessage {
             execution_time: Duration::ZERO,
             large: None,
         },
-        RemoteEvent::Waiting(Waiting::Unserved),
+        RemoteEvent::Waiting(WaitState::Unserved),
         RemoteEvent::Invalidation(None),
         RemoteEvent::Invalidation(Some(vec!["k".into()])),
     ];
-    let running = Running { name: "f".into(), command: vec!["FCALL".into()], duration: BEAT };
-    let flush = Record { db: Some(2), ..Record::new(Subject::Flush, "flushdb").with("7 keys") };
+    let running =
+        RunningFunction { name: "f".into(), command: vec!["FCALL".into()], duration: BEAT };
+    let flush = Record { db: Some(2), ..Record::new(Category::Flush, "flushdb").with("7 keys") };
     MemberMessage {
         answers_probe: true,
         batches: 2,
@@ -403,7 +405,7 @@ fn the_largest_value_passes_in_both_directions_and_nothing_overtakes_it() {
         [&b"first"[..], b"k", b"last"]
     );
     assert!(words(&arrived[1], 2..3)[0] == value);
-    let reservation = Some(Signal::new(&link.relay, ID.index).reserve(value.len()));
+    let reservation = Some(SessionWaker::new(&link.relay, ID.index).reserve(value.len()));
     let response = link.answer(Response { reservation, ..Ok(Reply::Bulk(value.clone())).into() });
     assert!(response.answer == Ok(Reply::Bulk(value)));
 }
@@ -411,7 +413,7 @@ fn the_largest_value_passes_in_both_directions_and_nothing_overtakes_it() {
 #[test]
 fn a_large_response_pauses_its_own_session_until_the_client_reads_it() {
     let (mut link, value) = (Link::new(), Reply::bulk(&[0; 5000]));
-    let signal = Signal::new(&link.relay, ID.index);
+    let signal = SessionWaker::new(&link.relay, ID.index);
     let large = |is_read| {
         let mut reservation = signal.reserve(5000);
         reservation.is_read = is_read;
@@ -497,7 +499,7 @@ fn both_ends_detect_an_unresponsive_peer_while_a_client_waits_or_tracks_keys() {
 fn a_broken_link_frees_the_pending_responses_at_both_ends() {
     let mut link = Link::new();
     let counts = [&link.router, &link.relay].map(|it| it.unread_bytes.clone());
-    let (signal, value) = (Signal::new(&link.relay, ID.index), Reply::bulk(&[0; 5000]));
+    let (signal, value) = (SessionWaker::new(&link.relay, ID.index), Reply::bulk(&[0; 5000]));
     let large = || Response { reservation: Some(signal.reserve(5000)), ..Ok(value.clone()).into() };
     let arrived = link.answer(large());
     link.router.lock().events.push((ID, Event::Answer(arrived)));
@@ -524,9 +526,9 @@ fn a_link_ends_when_the_router_drops_it() {
 }
 
 #[derive(Debug, Default)]
-struct Lines(Mutex<Vec<Record>>);
+struct AuditRecords(Mutex<Vec<Record>>);
 
-impl Sink for Lines {
+impl Sink for AuditRecords {
     fn put(&self, record: &Record, _: Outcome) {
         self.0.lock().unwrap().push(record.clone());
     }
@@ -544,16 +546,20 @@ impl Sink for Lines {
 #[test]
 fn a_flush_is_recorded_in_the_audit_log_of_the_node_of_its_client() {
     let mut link = Link::new();
-    let lines = Arc::<Lines>::default();
-    let sender = Some(Sender { actor: actor(), audit: Audit::new(Arc::<Lines>::clone(&lines)) });
-    link.send(boxed_batch([BoxedRequest::Caller(Caller { sender, ..Caller::default() })]));
+    let lines = Arc::<AuditRecords>::default();
+    let sender =
+        Some(Sender { actor: actor(), audit: Audit::new(Arc::<AuditRecords>::clone(&lines)) });
+    link.send(boxed_batch([BoxedRequest::Caller(SessionSettings {
+        sender,
+        ..SessionSettings::default()
+    })]));
     let Some((_, Request::Boxed(boxed))) = link.arrived()[0].requests.pop() else {
         panic!("no request")
     };
-    let BoxedRequest::Caller(Caller { sender: Some(sender), .. }) = *boxed else {
+    let BoxedRequest::Caller(SessionSettings { sender: Some(sender), .. }) = *boxed else {
         panic!("no sender")
     };
-    let record = Record::new(Subject::Flush, "flushall").with("3 keys").by(sender.actor);
+    let record = Record::new(Category::Flush, "flushall").with("3 keys").by(sender.actor);
     sender.audit.note(Outcome::Ok, || record.clone());
     link.settle();
     assert_eq!(*lines.0.lock().unwrap(), [record]);

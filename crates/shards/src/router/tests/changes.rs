@@ -10,14 +10,14 @@ use quorate_api::tracking::{Invalidation, Invalidations};
 use quorate_api::{Consistency, Error, OwnedCall, Reply, Session, Transaction, Watch};
 
 use super::members::REQUEST_TIMEOUT;
-use super::world::{Client, Location, World};
+use super::world::{Client, Fixture, Location};
 use super::{MIB, call};
 
 const ONE: ShardId = ShardId::FIRST;
 
 /// Builds a split that moves the slot of the key `a` to a new shard. In an unsharded cluster, the
 /// split moves all slots to the first shard.
-pub(super) fn split(world: &World) -> Split {
+pub(super) fn split(world: &Fixture) -> Split {
     let map = world.cluster.map.borrow();
     let slot = slot(b"a");
     let slots =
@@ -27,7 +27,7 @@ pub(super) fn split(world: &World) -> Split {
 
 /// Plans and applies a split that moves the key `a`, and puts the new shard at `location`. The
 /// published layout still shows the split as planned.
-pub(super) fn split_now(world: &mut World, location: Location) {
+pub(super) fn split_now(world: &mut Fixture, location: Location) {
     let split = split(world);
     world.plan(&split);
     world.settle();
@@ -40,7 +40,7 @@ pub(super) fn send(client: &mut Client, lines: &[&str]) {
 }
 
 /// Returns the commands executed since the previous call, each formatted as `shard: command`.
-pub(super) fn executed(world: &World) -> Vec<String> {
+pub(super) fn executed(world: &Fixture) -> Vec<String> {
     let line = |(shard, call): (ShardId, OwnedCall)| {
         let words = Vec::from_iter(call.args.as_args().iter_from(0)).join(&b' ');
         format!("{shard}: {}", String::from_utf8(words).unwrap())
@@ -50,7 +50,7 @@ pub(super) fn executed(world: &World) -> Vec<String> {
 
 /// Advances the clock by `ms` milliseconds, and asserts that `client` receives no response in the
 /// meantime.
-fn wait(world: &mut World, client: &mut Client, ms: u64) {
+fn wait(world: &mut Fixture, client: &mut Client, ms: u64) {
     for _ in 0..3 {
         assert!(client.poll().is_pending());
         world.run_for(ms / 3);
@@ -59,7 +59,7 @@ fn wait(world: &mut World, client: &mut Client, ms: u64) {
 
 #[test]
 fn only_the_moved_keys_of_a_connection_fail_if_the_child_never_serves() {
-    let mut world = World::new(1, 1);
+    let mut world = Fixture::new(1, 1);
     let mut client = world.open();
     split_now(&mut world, Location::Unavailable);
     send(&mut client, &["SET a 1"]);
@@ -78,7 +78,7 @@ fn only_the_moved_keys_of_a_connection_fail_if_the_child_never_serves() {
 
 #[test]
 fn a_flush_overtaken_by_a_write_during_an_unnoticed_split_is_not_retried() {
-    let mut world = World::new(1, 1);
+    let mut world = Fixture::new(1, 1);
     let mut client = world.open();
     world.cluster.split(&split(&world));
     send(&mut client, &["FLUSHALL", "SET b 1"]);
@@ -94,7 +94,7 @@ fn a_flush_overtaken_by_a_write_during_an_unnoticed_split_is_not_retried() {
 
 #[test]
 fn a_read_that_overtook_a_rejected_write_is_repeated_after_the_write() {
-    let mut world = World::new(1, 1);
+    let mut world = Fixture::new(1, 1);
     let mut client = world.open();
     send(&mut client, &["SET b 1"]);
     world.answers(&mut client);
@@ -108,7 +108,7 @@ fn a_read_that_overtook_a_rejected_write_is_repeated_after_the_write() {
 
 #[test]
 fn a_blocked_read_follows_the_first_split_a_move_and_a_broken_link() {
-    let mut world = World::new(1, 0);
+    let mut world = Fixture::new(1, 0);
     let mut client = world.open();
     send(&mut client, &["XREAD BLOCK 9000 STREAMS a $"]);
     wait(&mut world, &mut client, 900);
@@ -135,14 +135,14 @@ fn a_blocked_read_follows_the_first_split_a_move_and_a_broken_link() {
 
 #[test]
 fn a_client_cache_is_invalidated_at_each_route_change_and_tracking_continues() {
-    let mut world = World::new(1, 0);
+    let mut world = Fixture::new(1, 0);
     let mut client = world.open();
     let mut writer = world.open();
     let queue = Rc::new(Invalidations::new(Rc::default(), &quorate_api::buffers::Pool::default()));
     let mut tracker = client.session.track(Rc::clone(&queue)).unwrap();
     tracker.add_prefixes(&["a".into()]).unwrap();
     tracker.hear_own_writes(false);
-    let changes: [fn(&mut World); 5] = [
+    let changes: [fn(&mut Fixture); 5] = [
         |world| {
             split_now(world, Location::Local);
             world.end_plan();
@@ -166,7 +166,7 @@ fn a_client_cache_is_invalidated_at_each_route_change_and_tracking_continues() {
 
 #[test]
 fn the_first_stale_read_at_another_member_is_linearizable() {
-    let mut world = World::new(1, 1);
+    let mut world = Fixture::new(1, 1);
     let stale = Consistency::Stale { max_staleness: None };
     let mut client = world.open();
     for moves in [false, true, false] {
@@ -183,7 +183,7 @@ fn the_first_stale_read_at_another_member_is_linearizable() {
 
 #[test]
 fn when_a_link_breaks_only_the_sent_writes_have_an_unknown_outcome() {
-    let mut world = World::new(1, 1);
+    let mut world = Fixture::new(1, 1);
     let mut client = world.open();
     world.machine.put(ONE, Location::Remote);
     world.run_for(200);
@@ -201,7 +201,7 @@ fn when_a_link_breaks_only_the_sent_writes_have_an_unknown_outcome() {
 
 #[test]
 fn requests_for_an_unavailable_shard_wait_while_other_shards_serve() {
-    let mut world = World::new(1, 3);
+    let mut world = Fixture::new(1, 3);
     let mut flooding = world.open();
     let mut other = world.open();
     world.machine.put(ShardId(3), Location::Unavailable);
@@ -218,7 +218,7 @@ fn requests_for_an_unavailable_shard_wait_while_other_shards_serve() {
 
 #[test]
 fn a_node_serves_as_soon_as_it_can_route_and_never_reports_loading_again() {
-    let mut world = World::new(1, 0);
+    let mut world = Fixture::new(1, 0);
     world.cluster.map.replace(ShardMap::even(1));
     world.machine.is_loading.set(true);
     world.end_plan();
@@ -237,7 +237,7 @@ fn a_node_serves_as_soon_as_it_can_route_and_never_reports_loading_again() {
 
 #[test]
 fn a_watch_in_another_slot_is_accepted_until_a_split_takes_that_slot_away() {
-    let mut world = World::new(1, 1);
+    let mut world = Fixture::new(1, 1);
     let mut client = world.open();
     let watching_a = |line| Transaction {
         watches: vec![Watch { db: 0, key: "a".into(), revision: 0, seen: 0 }],

@@ -6,7 +6,7 @@ use quorate_api::{Error, Reply, Session as _};
 
 use super::changes::{executed, send, split, split_now};
 use super::members::REQUEST_TIMEOUT;
-use super::world::{Client, Location, World};
+use super::world::{Client, Fixture, Location};
 use super::{MIB, OF_FIRST, OF_LAST};
 use crate::router::retry::UNPAUSED_BYTES_MAX;
 use crate::router::shared::RECHECK_INTERVAL;
@@ -14,17 +14,17 @@ use crate::router::shared::RECHECK_INTERVAL;
 const PARENT: ShardId = ShardId::FIRST;
 const CHILD: ShardId = ShardId(2);
 
-fn visits(world: &World) -> usize {
+fn visits(world: &Fixture) -> usize {
     world.shared.table.borrow().backlogs().map(|backlog| backlog.visits).sum()
 }
 
-fn first_error(world: &mut World, client: &mut Client) -> Option<Error> {
+fn first_error(world: &mut Fixture, client: &mut Client) -> Option<Error> {
     world.answers(client).into_iter().find_map(Result::err)
 }
 
 /// Executes one request at a time, so that the router receives each response in its own iteration.
 /// The periodic check runs many times meanwhile.
-fn trickle(world: &mut World) {
+fn trickle(world: &mut Fixture) {
     for count in 0.. {
         while world.run_task() {}
         if world.cluster.due() == 0 {
@@ -39,8 +39,8 @@ fn trickle(world: &mut World) {
 
 /// Returns a client whose router knows the planned split of the key `a`, but not that the split has
 /// taken effect. The key `b` stays, and has a value of `bytes` bytes.
-fn after_unnoticed_split(bytes: usize) -> (World, Client) {
-    let mut world = World::new(1, 1);
+fn after_unnoticed_split(bytes: usize) -> (Fixture, Client) {
+    let mut world = Fixture::new(1, 1);
     let mut client = world.open();
     send(&mut client, &[&format!("SET b {}", "v".repeat(bytes))]);
     world.answers(&mut client);
@@ -53,10 +53,10 @@ fn after_unnoticed_split(bytes: usize) -> (World, Client) {
 fn each_route_change_visits_a_queued_request_at_most_twice() {
     const COUNT: usize = PIPELINE_COMMANDS_MAX;
     let quarter = ["SET a 1", "SET b 1", "GET a", "GET b"].repeat(COUNT / 16);
-    let mut world = World::new(1, 1);
+    let mut world = Fixture::new(1, 1);
     let mut client = world.open();
     let split = split(&world);
-    let changes: [&dyn Fn(&mut World); 3] = [
+    let changes: [&dyn Fn(&mut Fixture); 3] = [
         &|world| world.plan(&split),
         &|world| world.machine.put(PARENT, Location::Remote),
         &|world| {
@@ -82,7 +82,7 @@ fn each_route_change_visits_a_queued_request_at_most_twice() {
 
 #[test]
 fn a_pipeline_of_requests_for_both_sides_needs_no_replay() {
-    let mut world = World::new(1, 1);
+    let mut world = Fixture::new(1, 1);
     let mut client = world.open();
     world.plan(&split(&world));
     send(&mut client, &["DBSIZE"; 1000]);
@@ -110,7 +110,7 @@ fn a_drain_does_not_count_towards_the_timeout() {
 
 #[test]
 fn the_drain_of_a_stalled_shard_does_not_delay_the_other_shards_of_its_client() {
-    let mut world = World::new(1, 3);
+    let mut world = Fixture::new(1, 3);
     let mut client = world.open();
     world.cluster.stalled.borrow_mut().insert(ShardId(3));
     send(&mut client, &[&format!("SET {OF_LAST} 1")]);
@@ -163,7 +163,7 @@ fn a_drain_keeps_a_bounded_size_of_responses_and_repeats_the_other_reads() {
 
 #[test]
 fn a_large_part_of_a_response_does_not_stall_the_next_part_from_its_shard() {
-    let mut world = World::new(1, 1);
+    let mut world = Fixture::new(1, 1);
     let mut client = world.open();
     world.plan(&split(&world));
     let value = "v".repeat(2 * MIB);
@@ -173,7 +173,7 @@ fn a_large_part_of_a_response_does_not_stall_the_next_part_from_its_shard() {
 
 #[test]
 fn a_rejected_write_does_not_follow_a_later_write_that_an_adoption_has_admitted() {
-    let mut world = World::new(1, 1);
+    let mut world = Fixture::new(1, 1);
     let mut client = world.open();
     let whole = world.cluster.map.borrow().clone();
     split_now(&mut world, Location::Unavailable);
@@ -190,7 +190,7 @@ fn a_rejected_write_does_not_follow_a_later_write_that_an_adoption_has_admitted(
 
 #[test]
 fn a_session_that_was_idle_during_the_first_split_drains_the_root_group() {
-    let mut world = World::new(1, 0);
+    let mut world = Fixture::new(1, 0);
     let mut client = world.open();
     let first = split(&world);
     world.cluster.stalled.borrow_mut().insert(ShardId::ROOT);

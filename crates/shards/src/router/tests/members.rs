@@ -13,7 +13,7 @@ use quorate_api::acl::AclVersion;
 use quorate_api::audit::Sender;
 use quorate_api::command::Family;
 use quorate_api::prefix::PrefixSet;
-use quorate_api::scope::{FullScope, Need, Scope, ScopedSession};
+use quorate_api::scope::{DataAccess, FullScope, Scope, ScopedSession};
 use quorate_api::search::{declared_prefixes, index_exists, unknown_index};
 use quorate_api::shards::{ShardId, ShardMap, Split};
 use quorate_api::tracking::{Invalidations, Tracker};
@@ -194,7 +194,7 @@ impl Cluster {
 
     fn allows(&self, shard: ShardId, request: &Request) -> bool {
         let is_root_only = |it: &OwnedCall| {
-            Need::of(it.db, it.spec, it.args.as_args()) == Ok(Need::One(Scope::Root))
+            DataAccess::of(it.db, it.spec, it.args.as_args()) == Ok(DataAccess::One(Scope::Root))
         };
         request.scope.map_or_else(
             || self.map.borrow().count() == 0 || request.calls.iter().all(is_root_only),

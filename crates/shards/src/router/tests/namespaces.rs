@@ -8,12 +8,12 @@ use quorate_api::{Error, Reply, Session, Transaction};
 
 use super::call;
 use super::changes::{executed, send};
-use super::world::{Location, World};
+use super::world::{Fixture, Location};
 
 /// Returns a cluster whose whole default namespace has just given the prefix `q:` to shard 2. The
 /// router knows the plan, but cannot reach shard 2 yet.
-fn after_split() -> World {
-    let mut world = World::new(1, 0);
+fn after_split() -> Fixture {
+    let mut world = Fixture::new(1, 0);
     let namespaces = Namespaces::whole().into();
     let first = Split { namespaces, ..world.split_of(ShardId::ROOT, Slots::all()) };
     world.plan(&first);
@@ -60,7 +60,7 @@ fn a_request_for_both_sides_of_a_split_holds_later_requests_back() {
 
 #[test]
 fn only_unconditional_writes_to_a_cache_are_divided_and_a_partial_failure_is_unknown() {
-    let mut world = World::new(1, 2);
+    let mut world = Fixture::new(1, 2);
     let caches = PrefixSet::new([(Prefix::new(0, "c").unwrap(), ())]).unwrap();
     world.cluster.caches.replace(caches.into());
     let mut client = world.open();

@@ -16,10 +16,10 @@ use quorate_api::{CommandId as Id, Error, OwnedCall, Reply, Session, Transaction
 
 use super::call;
 use super::members::Data;
-use super::world::{Client, Location, World};
+use super::world::{Client, Fixture, Location};
 
 #[derive(Clone, Copy)]
-struct Rules {
+struct Scenario {
     /// The test has only one client, which may therefore use commands on the whole keyspace, such
     /// as `FLUSHALL`.
     is_alone: bool,
@@ -42,7 +42,7 @@ struct ModelClient {
 }
 
 impl ModelClient {
-    fn new(world: &mut World) -> Self {
+    fn new(world: &mut Fixture) -> Self {
         let client = world.open();
         let name = world.below(u64::MAX);
         let acl_version = AclVersion::TRUSTED;
@@ -58,7 +58,7 @@ impl ModelClient {
 
     /// Generates a random command from the first `kinds` command types. If `tag_and_db` is set, all
     /// keys use that hash tag and database.
-    fn call(&self, world: &mut World, kinds: u64, tag_and_db: Option<(u64, u8)>) -> OwnedCall {
+    fn call(&self, world: &mut Fixture, kinds: u64, tag_and_db: Option<(u64, u8)>) -> OwnedCall {
         let mut key = || {
             let tag = tag_and_db.map_or_else(|| world.below(6), |it| it.0);
             format!("{{{tag}}}{}:{}", self.name, world.below(2))
@@ -84,7 +84,7 @@ impl ModelClient {
         OwnedCall { db, ..call(&line) }
     }
 
-    fn submit(&mut self, world: &mut World, rules: Rules) {
+    fn submit(&mut self, world: &mut Fixture, rules: Scenario) {
         if self.expected.back().is_some_and(|(_, call)| call.spec.id == Id::Blpop) {
             return;
         }
@@ -132,7 +132,7 @@ impl ModelClient {
     }
 
     /// Reads up to `most` responses, and compares them with the model's predictions.
-    fn read(&mut self, world: &World, rules: Rules, most: u64) {
+    fn read(&mut self, world: &Fixture, rules: Scenario, most: u64) {
         for _ in 0..most {
             let Poll::Ready(answer) = self.client.poll() else { break };
             let (expected, call) = self.expected.pop_front().unwrap();
@@ -182,10 +182,10 @@ impl ModelClient {
 
 /// The split in progress, if any, and the number of steps completed since it was planned.
 #[derive(Default)]
-struct Splitting(Option<(Split, u8)>);
+struct SplitProgress(Option<(Split, u8)>);
 
-impl Splitting {
-    fn step(&mut self, world: &mut World, rules: Rules) {
+impl SplitProgress {
+    fn step(&mut self, world: &mut Fixture, rules: Scenario) {
         let Some((split, steps)) = self.0.take() else { return self.plan(world, rules) };
         match steps {
             0 if world.below(5) == 0 => return world.end_plan(),
@@ -199,7 +199,7 @@ impl Splitting {
         self.0 = Some((split, steps + 1));
     }
 
-    fn plan(&mut self, world: &mut World, rules: Rules) {
+    fn plan(&mut self, world: &mut Fixture, rules: Scenario) {
         let (parent, tag) = random_owner(world, rules);
         let kind = world.below(3);
         let map = world.cluster.map.borrow().clone();
@@ -228,19 +228,19 @@ impl Splitting {
     }
 }
 
-fn random_prefix(world: &mut World) -> Prefix {
+fn random_prefix(world: &mut Fixture) -> Prefix {
     let tag = format!("{{{}}}", world.below(6));
     Prefix::new(u8::from(world.below(3) == 0), &tag[..world.pick(4)]).unwrap()
 }
 
 /// Returns the shard and the slot of a random hash tag.
-fn random_owner(world: &mut World, rules: Rules) -> (ShardId, u16) {
+fn random_owner(world: &mut Fixture, rules: Scenario) -> (ShardId, u16) {
     let key = format!("{{{}}}", world.below(6));
     let db = u8::from(rules.has_namespaces && world.below(3) == 0);
     (world.cluster.map.borrow().shard_of_key(db, key.as_bytes()), slot(key.as_bytes()))
 }
 
-fn disturb(world: &mut World, rules: Rules) {
+fn disturb(world: &mut Fixture, rules: Scenario) {
     let count = world.cluster.map.borrow().count();
     let (shard, _) = random_owner(world, rules);
     match (world.machine.location(shard), world.below(3)) {
@@ -255,12 +255,15 @@ fn disturb(world: &mut World, rules: Rules) {
 /// Runs one randomized test, and returns how many requests the groups rejected because their slots
 /// had moved.
 fn run(seed: u64, has_namespaces: bool) -> usize {
-    let rules =
-        Rules { is_alone: seed.is_multiple_of(3), breaks: seed.is_multiple_of(4), has_namespaces };
-    let mut world = World::new(seed, [0, 0, 1, 3, 48][usize::try_from(seed % 5).unwrap()]);
+    let rules = Scenario {
+        is_alone: seed.is_multiple_of(3),
+        breaks: seed.is_multiple_of(4),
+        has_namespaces,
+    };
+    let mut world = Fixture::new(seed, [0, 0, 1, 3, 48][usize::try_from(seed % 5).unwrap()]);
     let count = if rules.is_alone { 1 } else { 4 };
     let mut clients = Vec::from_iter((0..count).map(|_| ModelClient::new(&mut world)));
-    let mut splitting = Splitting::default();
+    let mut splitting = SplitProgress::default();
     let mut left = Vec::new();
     for _ in 0..2000 {
         let client = &mut clients[world.pick(count)];
@@ -308,7 +311,7 @@ fn run(seed: u64, has_namespaces: bool) -> usize {
 
 /// Asserts that all writes have taken effect, including the writes of disconnected clients, and
 /// that no session, relay or memory reservation has leaked.
-fn check_final_state(world: &World, models: &[(u64, Data)]) {
+fn check_final_state(world: &Fixture, models: &[(u64, Data)]) {
     for (name, model) in models {
         let mut own = world.cluster.data.borrow().0.clone();
         own.retain(|(_, key), _| key[3..].starts_with(format!("{name}:").as_bytes()));

@@ -8,7 +8,7 @@ use quorate_api::shards::ShardId;
 use quorate_api::{Answer, Error, OwnedCall, Reply, Session as _, Transaction};
 
 use super::changes::{executed, send};
-use super::world::{Client, Location, World};
+use super::world::{Client, Fixture, Location};
 use crate::router::index_locations::CONFIRMATION_INTERVAL;
 
 const SEARCH: &str = "FT.SEARCH books *";
@@ -16,25 +16,25 @@ const SEARCH: &str = "FT.SEARCH books *";
 const CREATE_A: &str = "FT.CREATE books PREFIX 1 {a} SCHEMA g TAG";
 const CREATE_B: &str = "FT.CREATE books PREFIX 1 {b} SCHEMA g TAG";
 
-fn eight_shards(seed: u64) -> World {
-    let mut world = World::new(seed, 8);
+fn eight_shards(seed: u64) -> Fixture {
+    let mut world = Fixture::new(seed, 8);
     world.settle();
     world
 }
 
 /// Replaces the indexes named `books`, as the clients of another node could.
-fn set_indexes(world: &World, prefixes: &[&str]) {
+fn set_indexes(world: &Fixture, prefixes: &[&str]) {
     let index = |prefix: &&str| (b"books".to_vec(), prefix.as_bytes().to_vec());
     world.cluster.indexes.replace(prefixes.iter().map(index).collect());
 }
 
 /// Returns the response to `line`, and the number of requests that the shards have executed.
-fn ask(world: &mut World, client: &mut Client, line: &str) -> (Answer, usize) {
+fn ask(world: &mut Fixture, client: &mut Client, line: &str) -> (Answer, usize) {
     send(client, &[line]);
     (world.answers(client).remove(0), executed(world).len())
 }
 
-fn transact(world: &mut World, client: &mut Client, lines: &[&str]) -> Answer {
+fn transact(world: &mut Fixture, client: &mut Client, lines: &[&str]) -> Answer {
     let calls = lines.iter().map(|line| OwnedCall::new(line.split(' ')).unwrap()).collect();
     client.session.transact(Transaction { calls, ..Transaction::default() });
     world.answers(client).remove(0)

@@ -22,15 +22,15 @@ use tokio::sync::watch;
 use super::members::{Cluster, Member};
 use crate::router::exchange::Exchange;
 use crate::router::relay::Relay;
-use crate::router::returns::Returns;
+use crate::router::returns::PopReturns;
 use crate::router::session::RoutedSession;
-use crate::router::shard_access::{Connecting, Local, ShardAccess};
-use crate::router::shared::Shared;
+use crate::router::shard_access::{ConnectFuture, LocalMember, ShardAccess};
+use crate::router::shared::RouterState;
 
 /// A waker that sets a flag when it is woken.
-struct Flag(AtomicBool);
+struct WakeFlag(AtomicBool);
 
-impl Flag {
+impl WakeFlag {
     fn raised() -> Arc<Self> {
         Arc::new(Self(true.into()))
     }
@@ -46,7 +46,7 @@ impl Flag {
     }
 }
 
-impl Wake for Flag {
+impl Wake for WakeFlag {
     fn wake(self: Arc<Self>) {
         self.0.store(true, Ordering::Relaxed);
     }
@@ -54,7 +54,7 @@ impl Wake for Flag {
 
 pub(super) struct Client {
     pub(super) session: RoutedSession,
-    flag: Arc<Flag>,
+    flag: Arc<WakeFlag>,
 }
 
 impl Client {
@@ -130,7 +130,7 @@ pub(super) struct RelayHandle {
 }
 
 /// A fake node, whose shard layout and shard locations the test controls.
-pub(super) struct Machine {
+pub(super) struct FakeNode {
     env: Env,
     cluster: Rc<Cluster>,
     layout: RefCell<Option<Arc<Layout>>>,
@@ -142,7 +142,7 @@ pub(super) struct Machine {
     changes: watch::Sender<()>,
 }
 
-impl ShardAccess for Machine {
+impl ShardAccess for FakeNode {
     fn layout(&self) -> Option<Arc<Layout>> {
         self.layout.borrow().clone()
     }
@@ -152,15 +152,20 @@ impl ShardAccess for Machine {
     fn changes(&self) -> watch::Receiver<()> {
         self.changes.subscribe()
     }
-    fn local(&self, shard: ShardId) -> Local {
-        if self.location(shard) == Location::Local { Local::Serving } else { Local::None }
+    fn local(&self, shard: ShardId) -> LocalMember {
+        if self.location(shard) == Location::Local {
+            LocalMember::Serving
+        } else {
+            LocalMember::None
+        }
     }
     fn relay(&self, shard: ShardId, exchange: Arc<Exchange>) {
         let (retirement, retires) = watch::channel(false);
         let (is_broken, mut breaks) = watch::channel(false);
         let member = Box::new(Member(Rc::clone(&self.cluster), shard));
-        let relay = Relay::new(self.env.clone(), member, Arc::clone(&exchange), Returns::default())
-            .with_retirement(retires);
+        let relay =
+            Relay::new(self.env.clone(), member, Arc::clone(&exchange), PopReturns::default())
+                .with_retirement(retires);
         self.env.tasks.spawn(Box::pin(first(
             async move { drop(breaks.wait_for(|it| *it).await) },
             relay.run(),
@@ -172,7 +177,7 @@ impl ShardAccess for Machine {
             is_broken,
         });
     }
-    fn connect(&self, shard: ShardId, unread_bytes: Account) -> Connecting {
+    fn connect(&self, shard: ShardId, unread_bytes: Account) -> ConnectFuture {
         self.attempts.set(self.attempts.get() + 1);
         let exchange = (self.location(shard) == Location::Remote)
             .then(|| Arc::new(Exchange::new(unread_bytes)));
@@ -186,7 +191,7 @@ impl ShardAccess for Machine {
     }
 }
 
-impl Machine {
+impl FakeNode {
     pub(super) fn location(&self, shard: ShardId) -> Location {
         self.locations.borrow().get(usize::from(shard.0)).copied().unwrap_or(Location::Unavailable)
     }
@@ -228,15 +233,15 @@ impl Machine {
     }
 }
 
-pub(super) struct World {
-    pub(super) shared: Rc<Shared>,
+pub(super) struct Fixture {
+    pub(super) shared: Rc<RouterState>,
     pub(super) cluster: Rc<Cluster>,
-    pub(super) machine: Rc<Machine>,
-    tasks: Vec<(Task, Arc<Flag>)>,
+    pub(super) machine: Rc<FakeNode>,
+    tasks: Vec<(Task, Arc<WakeFlag>)>,
     random: u64,
 }
 
-impl World {
+impl Fixture {
     /// Creates a cluster with `shards` shards. If `shards` is 0, the router starts only when the
     /// first split is planned.
     pub(super) fn new(seed: u64, shards: u16) -> Self {
@@ -248,8 +253,8 @@ impl World {
         drop((SPAWNED.take(), TIMERS.take()));
         let map = if shards == 0 { ShardMap::default() } else { ShardMap::even(shards) };
         let cluster = Rc::new(Cluster { map: map.clone().into(), ..Cluster::default() });
-        let shared = Shared::new(&env, Rc::new(Member(Rc::clone(&cluster), ShardId::ROOT)));
-        let machine = Rc::new(Machine {
+        let shared = RouterState::new(&env, Rc::new(Member(Rc::clone(&cluster), ShardId::ROOT)));
+        let machine = Rc::new(FakeNode {
             env,
             cluster: Rc::clone(&cluster),
             layout: RefCell::default(),
@@ -268,7 +273,7 @@ impl World {
     }
 
     pub(super) fn start(&self) {
-        self.shared.start(Rc::<Machine>::clone(&self.machine));
+        self.shared.start(Rc::<FakeNode>::clone(&self.machine));
     }
 
     pub(super) fn below(&mut self, bound: u64) -> u64 {
@@ -281,7 +286,7 @@ impl World {
     }
 
     pub(super) fn open(&self) -> Client {
-        Client { session: RoutedSession::open(&self.shared), flag: Flag::raised() }
+        Client { session: RoutedSession::open(&self.shared), flag: WakeFlag::raised() }
     }
 
     /// Builds a split that moves `slots` from `parent` to a new shard with the next unused ID.
@@ -341,7 +346,7 @@ impl World {
     }
 
     fn step_among(&mut self, due: usize) -> bool {
-        self.tasks.extend(SPAWNED.take().into_iter().map(|task| (task, Flag::raised())));
+        self.tasks.extend(SPAWNED.take().into_iter().map(|task| (task, WakeFlag::raised())));
         let woken =
             Vec::from_iter((0..self.tasks.len()).filter(|at| self.tasks[*at].1.is_raised()));
         if woken.is_empty() && due == 0 {

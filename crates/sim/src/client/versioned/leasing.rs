@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use quorate_api::versioned::lock::{Claim, Held, Outcome, acquire, release};
+use quorate_api::versioned::lock::{HeldLock, LockClaim, Outcome, acquire, release};
 use quorate_api::versioned::{
     LeaseGrant, LeaseKeepAlive, LeaseResponse, LeaseRevoke, LeaseTimeToLive, Put,
 };
@@ -74,7 +74,7 @@ impl Client {
         while self.goes_on_after(100..2000).await {
             let Some(lease) = self.grant().await else { continue };
             let mut waiter =
-                acquire(&self, Claim { name: "lock".into(), lease, ..Claim::default() });
+                acquire(&self, LockClaim { name: "lock".into(), lease, ..LockClaim::default() });
             let outcome = loop {
                 if let Some(outcome) = within(&self.env, self.millis(300..1500), &mut waiter).await
                 {
@@ -91,7 +91,7 @@ impl Client {
         }
     }
 
-    async fn hold(&self, lease: i64, held: &Held) {
+    async fn hold(&self, lease: i64, held: &HeldLock) {
         self.shared.now.count("a lock was held");
         let hold = Hold { token: held.token, lease, from: self.shared.now.get(), until: None };
         let at = self.record(|record| {

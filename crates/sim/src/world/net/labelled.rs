@@ -4,7 +4,7 @@
 use std::io;
 use std::sync::Arc;
 
-use quorate_env::net::Connecting;
+use quorate_env::net::ConnectFuture;
 use quorate_env::{Listener, Net};
 
 /// A connection label, which the dialer chooses. Unlabelled connections have 0.
@@ -24,7 +24,7 @@ impl Net for Labelled {
         self.0.listen(addr)
     }
 
-    fn connect(&self, addr: &str) -> Connecting {
+    fn connect(&self, addr: &str) -> ConnectFuture {
         self.0.connect(&format!("{addr}#{}", self.1))
     }
 }

@@ -3,7 +3,7 @@
 use quorate_api::namespace::NAMESPACES_FORMAT;
 use quorate_api::{OwnedCall, Reply};
 #[cfg(feature = "planted-bugs")]
-use quorate_consensus::planted::Planted;
+use quorate_consensus::planted::PlantedBug;
 use quorate_engine::EngineKind;
 
 use super::{
@@ -103,7 +103,7 @@ fn a_script_that_leaves_its_namespace_writes_nothing_even_under_pcall() {
 #[cfg(feature = "planted-bugs")]
 #[test]
 fn a_script_that_writes_outside_its_namespace_is_found() {
-    super::assert_found(Planted::ScriptLeavesNamespace, 1, leave_namespace);
+    super::assert_found(PlantedBug::ScriptLeavesNamespace, 1, leave_namespace);
 }
 
 #[test]
@@ -157,7 +157,7 @@ fn a_victim_that_has_left_the_cache_list_is_not_evicted() {
 #[cfg(feature = "planted-bugs")]
 #[test]
 fn an_eviction_that_ignores_the_cache_list_is_found() {
-    super::assert_found(Planted::EvictIgnoresCacheList, 1, evict_late);
+    super::assert_found(PlantedBug::EvictIgnoresCacheList, 1, evict_late);
 }
 
 #[test]

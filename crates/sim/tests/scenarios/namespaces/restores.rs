@@ -123,7 +123,7 @@ fn a_recovery_takes_the_prefixes_of_the_child_from_an_outdated_parent() {
 #[cfg(feature = "planted-bugs")]
 #[test]
 fn a_recovery_that_keeps_a_prefix_twice_is_found() {
-    let bug = quorate_consensus::planted::Planted::RecoveryKeepsPrefixTwice;
+    let bug = quorate_consensus::planted::PlantedBug::RecoveryKeepsPrefixTwice;
     super::assert_found(bug, 1, recover_with_outdated_parent);
 }
 

@@ -7,7 +7,7 @@ use quorate_api::scope::Scope;
 use quorate_api::shards::ShardId;
 use quorate_api::{Error, OwnedCall};
 #[cfg(feature = "planted-bugs")]
-use quorate_consensus::planted::Planted;
+use quorate_consensus::planted::PlantedBug;
 use quorate_engine::EngineKind;
 use quorate_sim::resp::Frame;
 
@@ -162,25 +162,25 @@ fn a_pipeline_keeps_its_order_across_slots_while_its_namespace_moves() {
 #[cfg(feature = "planted-bugs")]
 #[test]
 fn a_retry_that_overtakes_in_a_namespace_is_found() {
-    super::assert_found(Planted::RetryOvertakesInNamespace, 20, push_across_split);
+    super::assert_found(PlantedBug::RetryOvertakesInNamespace, 20, push_across_split);
 }
 
 #[cfg(feature = "planted-bugs")]
 #[test]
 fn a_parent_that_accepts_an_old_version_is_found() {
-    super::assert_found(Planted::OldVersionAccepted, 1, use_old_version);
+    super::assert_found(PlantedBug::OldVersionAccepted, 1, use_old_version);
 }
 
 #[cfg(feature = "planted-bugs")]
 #[test]
 fn a_scan_that_takes_the_highest_cursor_is_found() {
-    super::assert_found(Planted::ScanTakesHighestCursor, 1, scan_across_split);
+    super::assert_found(PlantedBug::ScanTakesHighestCursor, 1, scan_across_split);
 }
 
 #[cfg(feature = "planted-bugs")]
 #[test]
 fn a_removal_by_the_shortest_prefix_is_found() {
-    super::assert_found(Planted::RemovalByShortestPrefix, 1, |seed| {
+    super::assert_found(PlantedBug::RemovalByShortestPrefix, 1, |seed| {
         split_nested(seed, EngineKind::Memory);
     });
 }

@@ -280,14 +280,16 @@ fn revisions_jump_from_the_end_of_the_archive() {
 #[cfg(feature = "planted-bugs")]
 #[test]
 fn the_planted_bugs_of_the_archive_are_found() {
-    use quorate_consensus::planted::Planted;
+    use quorate_consensus::planted::PlantedBug;
 
-    for bug in
-        [Planted::UncommittedArchived, Planted::LogCutBeforeArchive, Planted::MissingFileIgnored]
-    {
+    for bug in [
+        PlantedBug::UncommittedArchived,
+        PlantedBug::LogCutBeforeArchive,
+        PlantedBug::MissingFileIgnored,
+    ] {
         assert!(super::finds(bug, (0..12).filter(|seed| seed % 4 != 3), play), "{bug:?}");
     }
-    assert!(super::finds(Planted::JumpFromTarget, 0..1, jump));
+    assert!(super::finds(PlantedBug::JumpFromTarget, 0..1, jump));
 }
 
 #[test]

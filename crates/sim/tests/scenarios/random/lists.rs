@@ -350,16 +350,16 @@ fn clients_are_served_in_order_within_the_ceiling_and_what_fits_alone_is_not_ref
 #[cfg(feature = "planted-bugs")]
 #[test]
 fn planted_bugs_in_building_log_entries_are_found() {
-    use quorate_consensus::planted::Planted;
+    use quorate_consensus::planted::PlantedBug;
 
     // The seeds without blocked moves, and those at the limit.
     let (plain, full) = ((0..160).step_by(4), (1..80).step_by(2));
     let bugs = [
-        (Planted::PushInDoubtIsSure, &plain),
-        (Planted::TransactionIsSure, &plain),
-        (Planted::BatchCannotEnd, &full),
-        (Planted::CeilingIgnored, &full),
-        (Planted::RestOfBatchLost, &full),
+        (PlantedBug::PushInDoubtIsSure, &plain),
+        (PlantedBug::TransactionIsSure, &plain),
+        (PlantedBug::BatchCannotEnd, &full),
+        (PlantedBug::CeilingIgnored, &full),
+        (PlantedBug::RestOfBatchLost, &full),
     ];
     let is_missed = |(bug, seeds)| (!super::finds(bug, Clone::clone(seeds), play)).then_some(bug);
     assert_eq!(Vec::from_iter(bugs.into_iter().filter_map(is_missed)), []);

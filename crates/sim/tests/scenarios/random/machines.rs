@@ -201,7 +201,7 @@ fn with_shards_machines_die_and_join_and_every_shard_keeps_the_voters_of_the_roo
 #[cfg(feature = "planted-bugs")]
 #[test]
 fn a_swap_in_two_steps_is_found() {
-    use quorate_consensus::planted::Planted;
+    use quorate_consensus::planted::PlantedBug;
 
-    assert!(super::finds(Planted::SwapInTwoSteps, 2..4, |seed| play_briefly(seed).map(drop)));
+    assert!(super::finds(PlantedBug::SwapInTwoSteps, 2..4, |seed| play_briefly(seed).map(drop)));
 }

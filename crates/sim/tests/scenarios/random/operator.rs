@@ -205,14 +205,14 @@ fn the_only_spare_is_usable_again_after_an_interrupted_operation() {
 #[test]
 #[ignore = "searches many seeds; run it after changing the operator"]
 fn the_planted_bugs_of_operations_are_found() {
-    use quorate_consensus::planted::Planted;
+    use quorate_consensus::planted::PlantedBug;
 
     let selected = std::env::var("QUORATE_TEST_BUG").ok();
     for bug in [
-        Planted::ShardPromotesFirst,
-        Planted::NoCheckInWithoutTable,
-        Planted::UnforkedIgnoresRemoval,
-        Planted::CoverageUnchecked,
+        PlantedBug::ShardPromotesFirst,
+        PlantedBug::NoCheckInWithoutTable,
+        PlantedBug::UnforkedIgnoresRemoval,
+        PlantedBug::CoverageUnchecked,
     ] {
         if selected.as_ref().is_none_or(|name| *name == format!("{bug:?}")) {
             assert!(super::finds(bug, 0..100, |seed| play(&ALL_OPERATIONS, seed)), "{bug:?}");

@@ -96,5 +96,9 @@ fn postings_find_the_same_documents_as_a_scan() {
 #[cfg(feature = "planted-bugs")]
 #[test]
 fn a_rename_that_bypasses_the_indexes_is_found() {
-    assert!(super::finds(quorate_consensus::planted::Planted::RenameBypassesIndexes, 0..=3, play));
+    assert!(super::finds(
+        quorate_consensus::planted::PlantedBug::RenameBypassesIndexes,
+        0..=3,
+        play
+    ));
 }

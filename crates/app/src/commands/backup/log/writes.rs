@@ -9,7 +9,7 @@ use quorate_api::command::{self, Family, Flags};
 use quorate_api::versioned::{KeyRange, Op, Txn, parse};
 use quorate_api::{CommandId as Id, Spec, glob};
 use quorate_client::shown;
-use quorate_offline::archive::logged::{EnclosingRequestKind, LoggedWrite};
+use quorate_offline::archive::logged::{LoggedWrite, RequestKind};
 use serde::Serialize;
 
 use crate::failure::Failure;
@@ -118,11 +118,9 @@ impl WriteRecord<'_> {
         let mut words = Vec::from_iter(all.iter().copied().take(WORDS_MAX).map(cut));
         words.extend((all.len() > WORDS_MAX).then(|| format!("... ({} in total)", all.len())));
         let within = match self.logged.within {
-            EnclosingRequestKind::Script => Some("a script"),
-            EnclosingRequestKind::Transaction => Some("MULTI"),
-            EnclosingRequestKind::Nothing => {
-                (self.spec.id != self.logged.spec.id).then_some("VKV.TXN")
-            }
+            RequestKind::Script => Some("a script"),
+            RequestKind::Transaction => Some("MULTI"),
+            RequestKind::Nothing => (self.spec.id != self.logged.spec.id).then_some("VKV.TXN"),
         };
         let db = (self.spec.family != Family::Versioned).then_some(self.logged.db);
         FormattedWrite { db, command: cut(&self.sent_as().to_ascii_uppercase()), words, within }
@@ -244,13 +242,8 @@ mod tests {
         let shown = |line: &str| {
             let args = OwnedArgs::new(line.split(' ').map(str::as_bytes));
             let (spec, args) = (command::spec(Id::FtDropindex), args.as_args());
-            let logged = LoggedWrite {
-                db: 0,
-                spec,
-                args,
-                within: EnclosingRequestKind::Nothing,
-                scope: None,
-            };
+            let logged =
+                LoggedWrite { db: 0, spec, args, within: RequestKind::Nothing, scope: None };
             let mut shown = String::new();
             filter.each_match(logged, &mut |write| shown.push_str(&write.shown().to_string()));
             shown

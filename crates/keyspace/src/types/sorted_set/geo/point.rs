@@ -9,7 +9,7 @@
 use quorate_api::Reply;
 
 use super::super::score::parse_or_error;
-use crate::context::stop::Stop;
+use crate::context::stop::EarlyExit;
 
 /// The number of bits that each coordinate has in a score.
 pub(super) const STEPS: u32 = 26;
@@ -115,7 +115,7 @@ fn exact(score: u64) -> f64 {
 
 impl Point {
     /// Reads both coordinates.
-    pub(super) fn parse(longitude: &[u8], latitude: &[u8]) -> Result<Self, Stop> {
+    pub(super) fn parse(longitude: &[u8], latitude: &[u8]) -> Result<Self, EarlyExit> {
         let (longitude, latitude) = (parse_or_error(longitude)?, parse_or_error(latitude)?);
         if longitude.abs() > LONGITUDE_MAX || latitude.abs() > LATITUDE_MAX {
             let refusal = format!("invalid longitude,latitude pair {longitude:.6},{latitude:.6}");

@@ -6,7 +6,7 @@ use super::area::Shape;
 use super::point::Point;
 use super::{is, locate};
 use crate::context::number;
-use crate::context::stop::Stop;
+use crate::context::stop::EarlyExit;
 use crate::types::dictionary::Dictionary;
 use crate::types::sorted_set::score;
 
@@ -19,7 +19,7 @@ enum SearchCenter {
 
 impl SearchCenter {
     /// The position of `member`. Without a set nothing is searched, so any point will do.
-    fn member(set: Option<&Dictionary<'_>>, member: &[u8]) -> Result<Self, Stop> {
+    fn member(set: Option<&Dictionary<'_>>, member: &[u8]) -> Result<Self, EarlyExit> {
         let nowhere = Point { longitude: 0.0, latitude: 0.0 };
         let found = set.map_or(Ok(Some(nowhere)), |set| locate(set, member))?;
         let refusal = || Reply::err("could not decode requested zset member");
@@ -58,19 +58,19 @@ pub(super) struct Request<'a> {
 }
 
 /// How many metres a unit has.
-pub(super) fn meters(unit: &[u8]) -> Result<f64, Stop> {
+pub(super) fn meters(unit: &[u8]) -> Result<f64, EarlyExit> {
     let units = [("M", 1.0), ("KM", 1000.0), ("FT", 0.3048), ("MI", 1609.34)];
     let found = units.into_iter().find(|(name, _)| is(unit, name));
     let refusal = "unsupported unit provided. please use M, KM, FT, MI";
     found.map(|(_, meters)| meters).ok_or_else(|| Reply::err(refusal).into())
 }
 
-fn size(text: &[u8], refusal: &'static str) -> Result<f64, Stop> {
+fn size(text: &[u8], refusal: &'static str) -> Result<f64, EarlyExit> {
     score::parse(text).ok_or_else(|| Reply::err(refusal).into())
 }
 
 /// A radius and its unit.
-fn circle(radius: &[u8], unit: &[u8]) -> Result<(Shape, f64), Stop> {
+fn circle(radius: &[u8], unit: &[u8]) -> Result<(Shape, f64), EarlyExit> {
     let radius = size(radius, "need numeric radius")?;
     if radius < 0.0 {
         return Err(Reply::err("radius cannot be negative").into());
@@ -80,7 +80,7 @@ fn circle(radius: &[u8], unit: &[u8]) -> Result<(Shape, f64), Stop> {
 }
 
 /// Width, height and their unit.
-fn rectangle(width: &[u8], height: &[u8], unit: &[u8]) -> Result<(Shape, f64), Stop> {
+fn rectangle(width: &[u8], height: &[u8], unit: &[u8]) -> Result<(Shape, f64), EarlyExit> {
     let width = size(width, "need numeric width")?;
     let height = size(height, "need numeric height")?;
     if width < 0.0 || height < 0.0 {
@@ -111,7 +111,7 @@ impl<'a> Options<'a> {
         args: Args<'a>,
         at: usize,
         set: Option<&Dictionary<'_>>,
-    ) -> Result<usize, Stop> {
+    ) -> Result<usize, EarlyExit> {
         let is_search = matches!(id, Id::Geosearch | Id::Geosearchstore);
         let may_store = matches!(id, Id::Georadius | Id::Georadiusbymember);
         let named = |name: &str, behind: usize| is(args.at(at), name) && at + behind < args.len();
@@ -178,7 +178,7 @@ impl<'a> Request<'a> {
         id: Id,
         args: Args<'a>,
         set: Option<&Dictionary<'_>>,
-    ) -> Result<Self, Stop> {
+    ) -> Result<Self, EarlyExit> {
         let mut options = Options::default();
         let mut at = match id {
             Id::Georadius | Id::GeoradiusRo => {
@@ -207,7 +207,7 @@ impl<'a> Request<'a> {
             let refusal = "is not compatible with WITHDIST, WITHHASH and WITHCOORD options";
             return Err(Reply::err(format!("{what} {refusal}")).into());
         }
-        let one_of = |words: &str| -> Stop {
+        let one_of = |words: &str| -> EarlyExit {
             let name = String::from_utf8_lossy(args.at(0));
             Reply::err(format!("exactly one of {words} can be specified for {name}")).into()
         };

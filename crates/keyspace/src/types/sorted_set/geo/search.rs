@@ -12,7 +12,7 @@ use super::{coordinates, distance};
 use crate::context::applying::WriteContext;
 use crate::context::reading::ReadContext;
 use crate::context::stop::wrong_type;
-use crate::context::stop::{Outcome, Stop};
+use crate::context::stop::{EarlyExit, Outcome};
 use crate::types::dictionary::Dictionary;
 use crate::types::sorted_set::order::{self, Direction};
 use crate::types::sorted_set::slice::Slice;
@@ -27,7 +27,7 @@ struct FoundMember {
 }
 
 /// Returns the members of `set` that match `request`, in the requested order.
-fn find(set: &Dictionary<'_>, request: &Request<'_>) -> Result<Vec<FoundMember>, Stop> {
+fn find(set: &Dictionary<'_>, request: &Request<'_>) -> Result<Vec<FoundMember>, EarlyExit> {
     let area = Area { middle: request.middle, shape: request.shape };
     let most = request.count.filter(|_| request.is_any).unwrap_or(usize::MAX);
     let mut found: Vec<FoundMember> = Vec::new();

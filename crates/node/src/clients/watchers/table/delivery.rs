@@ -6,7 +6,7 @@ use std::task::Waker;
 
 use quorate_api::versioned::watch::{Notice, WatchId};
 use quorate_api::versioned::{Event, EventKind};
-use quorate_consensus::planted::{self, Planted};
+use quorate_consensus::planted::{self, PlantedBug};
 
 use super::{STEPS_MAX, State, StreamId, Table, WATCHER_STEPS, Watcher, WatcherKey};
 use crate::clients::watchers::page::bytes_of;
@@ -18,7 +18,7 @@ const NOTICE_BYTES: usize = 512 * 1024;
 
 /// The result of polling a watch stream.
 #[derive(Debug)]
-pub(crate) enum Polled {
+pub(crate) enum PollResult {
     Notice(Notice),
     /// No notification is ready. The stream's task will be woken when one may be.
     Pending,
@@ -28,36 +28,36 @@ pub(crate) enum Polled {
 }
 
 impl Table {
-    pub(crate) fn poll(&mut self, id: StreamId, waker: &Waker) -> Polled {
+    pub(crate) fn poll(&mut self, id: StreamId, waker: &Waker) -> PollResult {
         let polled = self.next_notice(id);
-        if let (Polled::Pending, Some(stream)) = (&polled, self.streams.get_mut(&id)) {
+        if let (PollResult::Pending, Some(stream)) = (&polled, self.streams.get_mut(&id)) {
             stream.waker = Some(waker.clone());
         }
         polled
     }
 
-    fn next_notice(&mut self, stream: StreamId) -> Polled {
+    fn next_notice(&mut self, stream: StreamId) -> PollResult {
         // Clear the waker, so that the state transitions below do not wake the task that is already
         // polling.
         self.streams.entry(stream).and_modify(|stream| stream.waker = None);
         if self.is_mid_revision() {
             self.waiting_streams.insert(stream);
-            return Polled::Pending;
+            return PollResult::Pending;
         }
         if let Some(created) = self.created(stream) {
-            return Polled::Notice(created);
+            return PollResult::Notice(created);
         }
         let mut steps = 0;
         while let Some(id) = self.next_due(stream) {
             if let Some(notice) = self.serve((stream, id), &mut steps) {
-                return Polled::Notice(notice);
+                return PollResult::Notice(notice);
             }
             steps += WATCHER_STEPS;
             if steps >= STEPS_MAX {
-                return Polled::Yield;
+                return PollResult::Yield;
             }
         }
-        self.requested_progress(stream).map_or(Polled::Pending, Polled::Notice)
+        self.requested_progress(stream).map_or(PollResult::Pending, PollResult::Notice)
     }
 
     fn created(&mut self, stream_id: StreamId) -> Option<Notice> {
@@ -66,7 +66,7 @@ impl Table {
         let watcher = stream.watchers.get_mut(&id)?;
         let mut revision = self.revisions.current;
         if let State::Starting(Some(barrier)) = &watcher.state {
-            let unconfirmed = planted::is(Planted::WatchWithoutBarrier).then_some(Ok(revision));
+            let unconfirmed = planted::is(PlantedBug::WatchWithoutBarrier).then_some(Ok(revision));
             match barrier.get().cloned().or(unconfirmed) {
                 Some(Ok(confirmed)) => {
                     revision = confirmed;
@@ -128,7 +128,7 @@ impl Table {
             self.set_state(key, State::Behind(position));
             return None;
         }
-        if planted::is(Planted::WatchSkipsCompacted) {
+        if planted::is(PlantedBug::WatchSkipsCompacted) {
             watcher.next = compact_revision;
             return None;
         }
@@ -142,12 +142,12 @@ impl Table {
     fn requested_progress(&mut self, id: StreamId) -> Option<Notice> {
         let stream = self.streams.get_mut(&id)?;
         let (wanted, last) = stream.progress_wanted?;
-        if stream.idle < stream.watchers.len() && !planted::is(Planted::ProgressBeforeEvents) {
+        if stream.idle < stream.watchers.len() && !planted::is(PlantedBug::ProgressBeforeEvents) {
             return None;
         }
         let floors = stream.watchers.values().map(|watcher| watcher.floor);
         let floor = *stream.floor.get_or_insert_with(|| floors.max().unwrap_or(0));
-        if self.head < wanted.max(floor) && !planted::is(Planted::ProgressBelowStart) {
+        if self.head < wanted.max(floor) && !planted::is(PlantedBug::ProgressBelowStart) {
             self.waiting_streams.insert(id);
             return None;
         }
@@ -175,7 +175,7 @@ impl Watcher {
                     next = next.min(revision);
                     break;
                 }
-                if !starts_revision && planted::is(Planted::WatchSplitsRevisions) {
+                if !starts_revision && planted::is(PlantedBug::WatchSplitsRevisions) {
                     continue;
                 }
                 let is_filtered = match shared.full.kind {

@@ -14,9 +14,9 @@ use crate::clients::watchers::page::Page;
 const HISTORY_TIME: Duration = Duration::from_secs(3600);
 
 #[derive(Default)]
-struct Woken(AtomicBool);
+struct WakeFlag(AtomicBool);
 
-impl Wake for Woken {
+impl Wake for WakeFlag {
     fn wake(self: Arc<Self>) {
         self.0.store(true, Ordering::Relaxed);
     }
@@ -30,7 +30,7 @@ struct Fixture {
     revisions: Revisions,
     now: Mono,
     catch_up_reads: usize,
-    woken: BTreeMap<StreamId, Arc<Woken>>,
+    woken: BTreeMap<StreamId, Arc<WakeFlag>>,
 }
 
 impl Fixture {
@@ -58,7 +58,7 @@ impl Fixture {
 
     fn open(&mut self) -> StreamId {
         let stream = self.table.open();
-        self.woken.insert(stream, Arc::new(Woken(AtomicBool::new(true))));
+        self.woken.insert(stream, Arc::new(WakeFlag(AtomicBool::new(true))));
         stream
     }
 
@@ -104,9 +104,9 @@ impl Fixture {
         let woken = &self.woken[&stream];
         while woken.0.load(Ordering::Relaxed) {
             match self.table.poll(stream, &Arc::clone(woken).into()) {
-                Polled::Notice(notice) => return Some(notice),
-                Polled::Pending => woken.0.store(false, Ordering::Relaxed),
-                Polled::Yield => {}
+                PollResult::Notice(notice) => return Some(notice),
+                PollResult::Pending => woken.0.store(false, Ordering::Relaxed),
+                PollResult::Yield => {}
             }
         }
         None
@@ -317,12 +317,12 @@ fn invalid_watchers_and_watchers_above_the_limit_are_rejected() {
 
 /// The randomized test's model of a watcher: its request, and the revision up to which it has
 /// received all events.
-struct Expected {
+struct ModelWatcher {
     request: WatchRequest,
     through: Option<i64>,
 }
 
-impl Expected {
+impl ModelWatcher {
     /// Asserts that `events` are exactly the watcher's outstanding changes up to `revision`, and
     /// marks them as received.
     fn receive(&mut self, history: &[Event], revision: i64, events: &[Arc<Event>], seed: u64) {
@@ -345,7 +345,7 @@ impl Expected {
     }
 }
 
-type Model = BTreeMap<WatcherKey, Expected>;
+type Model = BTreeMap<WatcherKey, ModelWatcher>;
 
 fn check_notice(fixture: &Fixture, all: &mut Model, stream: StreamId, notice: Notice, seed: u64) {
     let mut one = |id| all.remove(&(stream, id)).unwrap_or_else(|| panic!("seed {seed}"));
@@ -404,7 +404,7 @@ fn random_watchers_get_each_of_their_changes_once_and_in_order() {
                     };
                     if !request.range.is_empty() {
                         let id = fixture.create(stream, &request);
-                        all.insert((stream, id), Expected { request, through: None });
+                        all.insert((stream, id), ModelWatcher { request, through: None });
                     }
                 }
                 40..44 => {

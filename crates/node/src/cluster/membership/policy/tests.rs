@@ -17,7 +17,7 @@ fn healthy_cluster<'a>(
     policy: &'a MemberPolicy,
     voters: &[&'a str],
     spares: &[&'a str],
-) -> Situation<'a> {
+) -> PolicyInput<'a> {
     let names = ["n1", "n2", "n3", "n4", "n5", "n6", "n7", "n8", "n9", "n10", "n11", "n12"];
     let roles = voters.iter().map(|zone| (*zone, Role::Voter));
     let roles = roles.chain(spares.iter().map(|zone| (*zone, Role::Spare)));
@@ -34,7 +34,7 @@ fn healthy_cluster<'a>(
     });
     let leader = NodeId(1);
     let members = members.collect();
-    Situation { policy, leader, members, since_swap: LONG, may_transfer: true, may_shrink: false }
+    PolicyInput { policy, leader, members, since_swap: LONG, may_transfer: true, may_shrink: false }
 }
 
 fn make_unreachable(member: &mut ObservedMember<'_>, time: Duration) {
@@ -45,14 +45,14 @@ fn make_unreachable(member: &mut ObservedMember<'_>, time: Duration) {
         (time >= MemberPolicy::default().replace_after).then_some(Failure::Unreachable);
 }
 
-fn reason(situation: &Situation<'_>) -> String {
-    decide(situation).map(|(_, reason)| reason).unwrap_or_default()
+fn reason(policy_input: &PolicyInput<'_>) -> String {
+    decide(policy_input).map(|(_, reason)| reason).unwrap_or_default()
 }
 
-/// Applies `step` to `situation`, and skips the waiting time before the next swap.
-fn apply_step(situation: &mut Situation<'_>, step: Step) {
+/// Applies `step` to `policy_input`, and skips the waiting time before the next swap.
+fn apply_step(policy_input: &mut PolicyInput<'_>, step: Step) {
     let mut set_role = |node, role| {
-        situation.members.iter_mut().find(|it| it.node == node).unwrap().role = role;
+        policy_input.members.iter_mut().find(|it| it.node == node).unwrap().role = role;
     };
     match step {
         Step::Swap { old, new } => {
@@ -61,10 +61,10 @@ fn apply_step(situation: &mut Situation<'_>, step: Step) {
         }
         Step::Promote(new) => set_role(new, Role::Voter),
         Step::Demote(old) => set_role(old, Role::Spare),
-        Step::TransferLeadership(new) => situation.leader = new,
-        Step::Forget(old) => situation.members.retain(|it| it.node != old),
+        Step::TransferLeadership(new) => policy_input.leader = new,
+        Step::Forget(old) => policy_input.members.retain(|it| it.node != old),
     }
-    situation.since_swap = LONG;
+    policy_input.since_swap = LONG;
 }
 
 #[test]
@@ -121,7 +121,8 @@ fn changing_the_zones_moves_all_voters_and_the_leadership() {
     let policy = policy(&[("vote-in", "us")]);
     let mut now = healthy_cluster(&policy, &["eu"; 3], &["us"; 3]);
     let mut reasons = Vec::new();
-    while let Some((step, reason)) = decide(&Situation { since_swap: STABLE_AFTER, ..now.clone() })
+    while let Some((step, reason)) =
+        decide(&PolicyInput { since_swap: STABLE_AFTER, ..now.clone() })
     {
         apply_step(&mut now, step);
         reasons.push(reason);
@@ -155,7 +156,7 @@ fn a_lost_voter_without_a_spare_does_not_block_a_transfer_to_the_leader_zone() {
 }
 
 /// Asserts the safety conditions that every policy step must satisfy.
-fn check_step(now: &Situation<'_>, step: Step) {
+fn check_step(now: &PolicyInput<'_>, step: Step) {
     let member = |node| now.members.iter().find(|it| it.node == node).unwrap();
     let policy = now.policy;
     let voters = now.voters().count();
@@ -194,7 +195,7 @@ fn check_step(now: &Situation<'_>, step: Step) {
 }
 
 /// Asserts that the cluster satisfies the policy as far as its healthy members allow.
-fn check_converged(now: &Situation<'_>) {
+fn check_converged(now: &PolicyInput<'_>) {
     let policy = now.policy;
     let voters = Vec::from_iter(now.voters());
     if 2 * voters.iter().filter(|it| it.unreachable_for.is_none()).count() <= voters.len() {
@@ -241,7 +242,7 @@ proptest! {
         let (voters, spares) = zones.split_at(voters.min(zones.len()));
         let since_swap = Duration::from_secs(since_swap_s);
         let healthy = healthy_cluster(&policy, voters, spares);
-        let mut now = Situation { since_swap, may_transfer, ..healthy };
+        let mut now = PolicyInput { since_swap, may_transfer, ..healthy };
         for (member, (_, trouble)) in now.members.iter_mut().zip(&members).skip(1) {
             match trouble {
                 0..=3 => make_unreachable(member, LONG),

@@ -1,6 +1,6 @@
 //! Tests the encoding of backup files and the detection of corruption.
 
-use quorate_api::backup::archive::Point;
+use quorate_api::backup::archive::RecoveryPoint;
 use quorate_api::prefix::Prefix;
 use quorate_api::shards::{ShardMap, Split};
 
@@ -20,18 +20,18 @@ fn header() -> Header {
 }
 
 fn packed(blocks: &[&[u8]]) -> Vec<u8> {
-    let (mut packer, mut file) = Packer::new(&header(), Kind::State).unwrap();
-    blocks.iter().for_each(|raw| packer.block(raw, &mut file).unwrap());
-    packer.end(&mut file);
+    let (mut block_writer, mut file) = BlockWriter::new(&header(), Kind::State).unwrap();
+    blocks.iter().for_each(|raw| block_writer.block(raw, &mut file).unwrap());
+    block_writer.end(&mut file);
     file
 }
 
 fn unpacked(file: &[u8]) -> Result<Vec<u8>, BackupError> {
     let mut input = file;
-    let mut unpacker = Unpacker::new(&mut input)?;
-    assert_eq!(unpacker.header(), header());
+    let mut block_reader = BlockReader::new(&mut input)?;
+    assert_eq!(block_reader.header(), header());
     let mut stream = Vec::new();
-    while let Some(raw) = unpacker.block()? {
+    while let Some(raw) = block_reader.block()? {
         stream.extend_from_slice(&raw);
     }
     Ok(stream)
@@ -93,10 +93,10 @@ fn a_backup_in_the_first_format_is_readable_and_has_no_creation_time() {
     old.extend_from_slice(&file[20..28]);
     old.extend_from_slice(&file[29..]);
     let mut input = old.as_slice();
-    let mut unpacker = Unpacker::new(&mut input).unwrap();
-    assert_eq!(unpacker.header(), Header { taken_ms: 0, ..header() });
-    assert_eq!(unpacker.block().unwrap().unwrap(), b"stream");
-    assert_eq!(unpacker.block().unwrap(), None);
+    let mut block_reader = BlockReader::new(&mut input).unwrap();
+    assert_eq!(block_reader.header(), Header { taken_ms: 0, ..header() });
+    assert_eq!(block_reader.block().unwrap().unwrap(), b"stream");
+    assert_eq!(block_reader.block().unwrap(), None);
 }
 
 #[test]
@@ -117,7 +117,7 @@ fn errors_identify_unsupported_formats_and_kinds() {
     assert!(unpacked(&newer).unwrap_err().to_string().contains("format 3"));
     let unknown = Header::decode(FORMAT, vec![6, 5, 1, 9, 2, 9, 4, 8]).unwrap_err();
     assert!(unknown.to_string().contains("kind 6"));
-    let (_, entries) = Packer::new(&header(), Kind::EntriesAfter(Index(1))).unwrap();
+    let (_, entries) = BlockWriter::new(&header(), Kind::EntriesAfter(Index(1))).unwrap();
     assert!(matches!(unpacked(&entries), Err(BackupError::Entries)));
     assert!(matches!(unpacked(b"PK\x03\x04 something else"), Err(BackupError::Foreign)));
     assert!(matches!(unpacked(b""), Err(BackupError::Foreign)));
@@ -127,13 +127,13 @@ fn errors_identify_unsupported_formats_and_kinds() {
 fn with_shards() -> [Vec<u8>; 4] {
     let part = |shard| {
         let cluster = cluster_of_shard(header().cluster, ShardId(shard));
-        let (mut packer, mut part) =
-            Packer::new(&Header { cluster, ..header() }, Kind::State).unwrap();
-        packer.block(shard.to_string().as_bytes(), &mut part).unwrap();
-        packer.end(&mut part);
+        let (mut block_writer, mut part) =
+            BlockWriter::new(&Header { cluster, ..header() }, Kind::State).unwrap();
+        block_writer.block(shard.to_string().as_bytes(), &mut part).unwrap();
+        block_writer.end(&mut part);
         part
     };
-    let shards = vec![Part { state: Point { index: 300, at_ms: 9 }, keys: 7 }; 2];
+    let shards = vec![Part { state: RecoveryPoint { index: 300, at_ms: 9 }, keys: 7 }; 2];
     let map = ShardMap::even(2);
     [
         Contents { header: header(), shards, versioned_keys: 6, map, census: Vec::new() }.encode(),
@@ -144,11 +144,11 @@ fn with_shards() -> [Vec<u8>; 4] {
 }
 
 fn parts(file: &[u8]) -> Result<Vec<u8>, BackupError> {
-    let mut unpacker = Unpacker::new(file)?;
+    let mut block_reader = BlockReader::new(file)?;
     let mut streams = Vec::new();
     loop {
-        streams.extend(unpacker.block()?.unwrap());
-        if !unpacker.next_shard()? {
+        streams.extend(block_reader.block()?.unwrap());
+        if !block_reader.next_shard()? {
             return Ok(streams);
         }
     }
@@ -190,7 +190,7 @@ fn a_header_with_namespaces_has_its_own_kind_and_preserves_the_map() {
     let map = ShardMap::even(1);
     let plan = map.plan_namespace(&[Prefix::new(3, "p").unwrap()]).unwrap();
     let map = map.after(&Split { number: 7, ..plan }).unwrap();
-    let shards = vec![Part { state: Point { index: 300, at_ms: 9 }, keys: 7 }; 2];
+    let shards = vec![Part { state: RecoveryPoint { index: 300, at_ms: 9 }, keys: 7 }; 2];
     let contents =
         Contents { header: header(), shards, versioned_keys: 6, map, census: Vec::new() };
     let start = contents.encode();
@@ -202,15 +202,15 @@ fn a_header_with_namespaces_has_its_own_kind_and_preserves_the_map() {
     }
     let [_, root, first, second] = with_shards();
     let file = [start, root, first, second].concat();
-    assert_eq!(Unpacker::new(file.as_slice()).unwrap().contents(), &contents);
+    assert_eq!(BlockReader::new(file.as_slice()).unwrap().contents(), &contents);
     assert_eq!(parts(&file).unwrap(), b"012");
 }
 
 #[test]
 fn a_header_with_a_census_has_the_documented_encoding() {
-    let database = |physical| quorate_keyspace::snapshot::DatabaseCensus { physical, keys: 7 };
+    let database = |physical| quorate_keyspace::snapshot::DatabaseCounts { physical, keys: 7 };
     let census = vec![Vec::from_iter((0..16).map(database))];
-    let shards = vec![Part { state: Point { index: 300, at_ms: 9 }, keys: 7 }];
+    let shards = vec![Part { state: RecoveryPoint { index: 300, at_ms: 9 }, keys: 7 }];
     let map = ShardMap::even(1);
     let contents = Contents { header: header(), shards, versioned_keys: 6, map, census };
     let start = contents.encode();

@@ -3,7 +3,7 @@
 use super::*;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Fact {
+enum LeaderCondition {
     LowDiskSpace,
     TrialRunning,
     UnappliedEntries,
@@ -13,26 +13,26 @@ enum Fact {
 }
 
 /// A leader for which exactly the listed facts are true.
-struct Leader<'a>(&'a [Fact]);
+struct Leader<'a>(&'a [LeaderCondition]);
 
 impl LeaderStatus for Leader<'_> {
     fn awaits_disk_space(&self) -> bool {
-        self.0.contains(&Fact::LowDiskSpace)
+        self.0.contains(&LeaderCondition::LowDiskSpace)
     }
     fn is_trial_running(&self) -> bool {
-        self.0.contains(&Fact::TrialRunning)
+        self.0.contains(&LeaderCondition::TrialRunning)
     }
     fn is_log_applied(&self) -> bool {
-        !self.0.contains(&Fact::UnappliedEntries)
+        !self.0.contains(&LeaderCondition::UnappliedEntries)
     }
     fn needs_applied_state(&self, _: QueuedCommands) -> bool {
-        self.0.contains(&Fact::NeedsState)
+        self.0.contains(&LeaderCondition::NeedsState)
     }
     fn exceeds_work_budget(&self) -> bool {
-        self.0.contains(&Fact::OverBudget)
+        self.0.contains(&LeaderCondition::OverBudget)
     }
     fn is_log_writing(&self) -> bool {
-        self.0.contains(&Fact::LogWriting)
+        self.0.contains(&LeaderCondition::LogWriting)
     }
 }
 
@@ -62,7 +62,7 @@ fn only_ordinary_writes_wait_for_group_commit() {
 
 #[test]
 fn commands_wait_for_disk_space_unless_a_read_needs_a_timestamp() {
-    let leader = Leader(&[Fact::LowDiskSpace]);
+    let leader = Leader(&[LeaderCondition::LowDiskSpace]);
     assert_eq!(readiness(WRITES, &leader), ProposalReadiness::AwaitDiskSpace);
     assert_eq!(readiness(RETRIES, &leader), ProposalReadiness::AwaitDiskSpace);
     assert_eq!(readiness(WRITES_AND_TIMESTAMP, &leader), ProposalReadiness::Immediate);
@@ -73,40 +73,40 @@ fn commands_wait_for_disk_space_unless_a_read_needs_a_timestamp() {
 fn every_entry_waits_for_a_trial_the_work_budget_and_the_previous_log_write() {
     for demand in [WRITES, RETRIES, HOUSEKEEPING, TIMESTAMP] {
         let decide = |fact| readiness(demand, &Leader(&[fact]));
-        assert_eq!(decide(Fact::TrialRunning), ProposalReadiness::AwaitTrial);
-        assert_eq!(decide(Fact::OverBudget), ProposalReadiness::AwaitNextIteration);
-        assert_eq!(decide(Fact::LogWriting), ProposalReadiness::AwaitLogWrite);
+        assert_eq!(decide(LeaderCondition::TrialRunning), ProposalReadiness::AwaitTrial);
+        assert_eq!(decide(LeaderCondition::OverBudget), ProposalReadiness::AwaitNextIteration);
+        assert_eq!(decide(LeaderCondition::LogWriting), ProposalReadiness::AwaitLogWrite);
     }
 }
 
 #[test]
 fn only_an_entry_that_reads_the_state_waits_for_earlier_entries() {
-    let decide = |facts: &[Fact]| readiness(WRITES, &Leader(facts));
-    assert_eq!(decide(&[Fact::UnappliedEntries]), ProposalReadiness::GroupCommit);
-    assert_eq!(decide(&[Fact::NeedsState]), ProposalReadiness::GroupCommit);
-    assert_eq!(decide(&[Fact::NeedsState, Fact::UnappliedEntries]), ProposalReadiness::AwaitApply);
+    let decide = |facts: &[LeaderCondition]| readiness(WRITES, &Leader(facts));
+    assert_eq!(decide(&[LeaderCondition::UnappliedEntries]), ProposalReadiness::GroupCommit);
+    assert_eq!(decide(&[LeaderCondition::NeedsState]), ProposalReadiness::GroupCommit);
+    assert_eq!(
+        decide(&[LeaderCondition::NeedsState, LeaderCondition::UnappliedEntries]),
+        ProposalReadiness::AwaitApply
+    );
 }
 
 /// Plans an entry whose effects can be predicted only for the scopes in `predictable`.
 fn plan_with(
-    retries: SelectedBlockedRetries,
+    retries: SelectedRetries,
     has_scripts: bool,
-    predictable: &[EntryCommandSelection],
-) -> EntryBuildStrategy {
-    plan(retries, has_scripts, |scope| {
-        predictable.contains(&scope).then(PredictedEntryEffects::default)
-    })
+    predictable: &[CommandSelection],
+) -> BuildStrategy {
+    plan(retries, has_scripts, |scope| predictable.contains(&scope).then(PredictedEffects::default))
 }
 
-const BOTH: &[EntryCommandSelection] =
-    &[EntryCommandSelection::WithWrites, EntryCommandSelection::RetriesOnly];
+const BOTH: &[CommandSelection] = &[CommandSelection::WithWrites, CommandSelection::RetriesOnly];
 
 #[test]
 fn predictable_writes_follow_all_due_retries_without_a_trial() {
-    for retries in [SelectedBlockedRetries::None, SelectedBlockedRetries::All] {
+    for retries in [SelectedRetries::None, SelectedRetries::All] {
         let plan = plan_with(retries, false, BOTH);
         assert!(
-            matches!(plan, EntryBuildStrategy::Direct(EntryCommandSelection::WithWrites, _)),
+            matches!(plan, BuildStrategy::Direct(CommandSelection::WithWrites, _)),
             "{retries:?}"
         );
     }
@@ -114,44 +114,35 @@ fn predictable_writes_follow_all_due_retries_without_a_trial() {
 
 #[test]
 fn scripts_and_unpredictable_writes_need_a_trial() {
-    let plan = plan_with(SelectedBlockedRetries::None, true, BOTH);
-    assert!(matches!(
-        plan,
-        EntryBuildStrategy::Trial(TrialExecutionReason::Scripts { known: Some(_) })
-    ));
-    assert_eq!(plan.scope(), EntryCommandSelection::WithWrites);
+    let plan = plan_with(SelectedRetries::None, true, BOTH);
+    assert!(matches!(plan, BuildStrategy::Trial(TrialReason::Scripts { known: Some(_) })));
+    assert_eq!(plan.scope(), CommandSelection::WithWrites);
     for has_scripts in [false, true] {
-        let plan = plan_with(SelectedBlockedRetries::None, has_scripts, &[]);
-        assert!(matches!(
-            plan,
-            EntryBuildStrategy::Trial(TrialExecutionReason::UnpredictableWrites)
-        ));
-        assert_eq!(plan.scope(), EntryCommandSelection::WithWrites);
+        let plan = plan_with(SelectedRetries::None, has_scripts, &[]);
+        assert!(matches!(plan, BuildStrategy::Trial(TrialReason::UnpredictableWrites)));
+        assert_eq!(plan.scope(), CommandSelection::WithWrites);
     }
 }
 
 #[test]
 fn a_write_neither_overtakes_nor_delays_a_blocked_client() {
     for plan in [
-        plan_with(SelectedBlockedRetries::Partial, false, BOTH),
-        plan_with(SelectedBlockedRetries::All, true, BOTH),
-        plan_with(SelectedBlockedRetries::All, false, &[EntryCommandSelection::RetriesOnly]),
+        plan_with(SelectedRetries::Partial, false, BOTH),
+        plan_with(SelectedRetries::All, true, BOTH),
+        plan_with(SelectedRetries::All, false, &[CommandSelection::RetriesOnly]),
     ] {
-        assert!(matches!(plan, EntryBuildStrategy::Direct(EntryCommandSelection::RetriesOnly, _)));
+        assert!(matches!(plan, BuildStrategy::Direct(CommandSelection::RetriesOnly, _)));
     }
 }
 
 #[test]
 fn unpredictable_or_continued_retries_get_a_trial_without_writes() {
     for plan in [
-        plan_with(SelectedBlockedRetries::All, false, &[]),
-        plan_with(SelectedBlockedRetries::Partial, false, &[EntryCommandSelection::WithWrites]),
-        plan_with(SelectedBlockedRetries::Continued, false, BOTH),
+        plan_with(SelectedRetries::All, false, &[]),
+        plan_with(SelectedRetries::Partial, false, &[CommandSelection::WithWrites]),
+        plan_with(SelectedRetries::Continued, false, BOTH),
     ] {
-        assert!(matches!(
-            plan,
-            EntryBuildStrategy::Trial(TrialExecutionReason::UnpredictableRetries)
-        ));
-        assert_eq!(plan.scope(), EntryCommandSelection::RetriesOnly);
+        assert!(matches!(plan, BuildStrategy::Trial(TrialReason::UnpredictableRetries)));
+        assert_eq!(plan.scope(), CommandSelection::RetriesOnly);
     }
 }

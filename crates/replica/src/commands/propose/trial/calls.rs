@@ -5,7 +5,7 @@ use std::cell::RefCell;
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
-use quorate_api::channels::Inquiry;
+use quorate_api::channels::PubSubQuery;
 use quorate_api::command::{self, Flags};
 use quorate_api::limits::OUTPUT_BYTES_MAX;
 use quorate_api::scope::is_cross_slot;
@@ -13,11 +13,11 @@ use quorate_api::{Args, CommandId, Message, Reply, Span, Spec};
 use quorate_engine::EngineError;
 use quorate_keyspace::scripts::SHA_DIGITS;
 use quorate_keyspace::{Budget, Keyspace, reply_size};
-use quorate_script::{Halt, Host, LogLevel};
+use quorate_script::{Host, LogLevel, StopReason};
 
-use super::{RequestAbortReason, TrialExecutionContext, log};
+use super::{AbortReason, TrialContext, log};
 use crate::commands::scripts::budget::ScriptBudget;
-use crate::commands::scripts::context::{RedisCallDisposition, ScriptContext};
+use crate::commands::scripts::context::{CallAction, ScriptContext};
 use crate::encoding::entry::{self, Part, PartDecoder};
 use crate::state::carry;
 
@@ -27,14 +27,14 @@ const ASKED_EVERY_RECORDS: u64 = 16 * 1024;
 
 /// The space that a script has left in its entry.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct RemainingEntrySpace {
+pub(super) struct EntrySpace {
     pub(super) bytes: usize,
     /// The number of commands in the entry at which the script may add no more.
     pub(super) position: u64,
 }
 
 /// Executes the commands of one request, and collects the commands that changed the data.
-pub(super) struct TrialCommandExecutor<'t> {
+pub(super) struct TrialExecutor<'t> {
     pub(super) keyspace: &'t mut Keyspace,
     pub(super) out: Vec<u8>,
     pub(super) count: usize,
@@ -45,7 +45,7 @@ pub(super) struct TrialCommandExecutor<'t> {
     pub(super) grows: bool,
     /// The memory limit for each read command that the request calls.
     budget: Budget,
-    space: RemainingEntrySpace,
+    space: EntrySpace,
     /// The memory of the Pub/Sub messages that the entry's requests have published so far.
     pub(super) published_bytes: usize,
     pub(super) messages: Vec<Message>,
@@ -58,7 +58,7 @@ pub(super) struct TrialCommandExecutor<'t> {
     draws: u64,
 }
 
-impl<'t> TrialCommandExecutor<'t> {
+impl<'t> TrialExecutor<'t> {
     pub(super) fn new(keyspace: &'t mut Keyspace, memory: u64) -> Self {
         Self {
             keyspace,
@@ -68,7 +68,7 @@ impl<'t> TrialCommandExecutor<'t> {
             has_written: false,
             grows: false,
             budget: Budget::of_memory(memory.min(OUTPUT_BYTES_MAX as u64)),
-            space: RemainingEntrySpace::default(),
+            space: EntrySpace::default(),
             published_bytes: 0,
             messages: Vec::new(),
             last_script: None,
@@ -83,10 +83,10 @@ impl<'t> TrialCommandExecutor<'t> {
         db: u8,
         spec: &'static Spec,
         words: &[impl AsRef<[u8]>],
-    ) -> Result<Reply, RequestAbortReason> {
+    ) -> Result<Reply, AbortReason> {
         let (start, mut spans) = (self.out.len(), std::mem::take(&mut self.spans));
         if !entry::put_words(&mut self.out, db, spec.id, words, &mut spans) {
-            return Err(RequestAbortReason::Full);
+            return Err(AbortReason::Full);
         }
         self.draws += 1;
         let reply = self.carry_out((start, db), spec, &spans, self.draws)?;
@@ -94,23 +94,19 @@ impl<'t> TrialCommandExecutor<'t> {
         // The command (SORT) has accessed a key in another namespace, so its script or transaction
         // must have no effect.
         if matches!(&reply, Reply::Error(error) if is_cross_slot(error)) {
-            return Err(RequestAbortReason::Refused(reply));
+            return Err(AbortReason::Refused(reply));
         }
-        if self.is_full() { Err(RequestAbortReason::Full) } else { Ok(reply) }
+        if self.is_full() { Err(AbortReason::Full) } else { Ok(reply) }
     }
 
-    pub(super) fn begin(&mut self, space: RemainingEntrySpace) {
+    pub(super) fn begin(&mut self, space: EntrySpace) {
         self.out.clear();
         (self.count, self.args, self.space) = (0, 0, space);
         (self.has_written, self.grows) = (false, false);
     }
 
     /// Returns the body of the script `sha`, and marks the script as recently used.
-    pub(super) fn use_script(
-        &mut self,
-        db: u8,
-        sha: &[u8],
-    ) -> Result<Option<Bytes>, RequestAbortReason> {
+    pub(super) fn use_script(&mut self, db: u8, sha: &[u8]) -> Result<Option<Bytes>, AbortReason> {
         if let Some((_, body)) = self.last_script.as_ref().filter(|(last, _)| last == sha) {
             return Ok(Some(body.clone()));
         }
@@ -241,22 +237,22 @@ impl<'t> TrialCommandExecutor<'t> {
 
 /// The host interface through which a running script calls commands.
 pub(super) struct TrialScriptHost<'c, 't> {
-    calls: &'c RefCell<TrialCommandExecutor<'t>>,
+    calls: &'c RefCell<TrialExecutor<'t>>,
     around: ScriptContext,
-    inputs: &'c TrialExecutionContext<'c>,
+    inputs: &'c TrialContext<'c>,
     /// The script's work budget on the event loop. `None` on a worker thread.
     budget: Option<ScriptBudget<'c>>,
     /// On a worker thread: the work count beyond which the next call checks whether the script must
     /// stop.
     asks_at: u64,
-    pub(super) why: Option<RequestAbortReason>,
+    pub(super) why: Option<AbortReason>,
 }
 
 impl<'c, 't> TrialScriptHost<'c, 't> {
     pub(super) fn new(
-        calls: &'c RefCell<TrialCommandExecutor<'t>>,
+        calls: &'c RefCell<TrialExecutor<'t>>,
         around: ScriptContext,
-        inputs: &'c TrialExecutionContext<'c>,
+        inputs: &'c TrialContext<'c>,
     ) -> Self {
         let budget = inputs.loop_since.map(|it| ScriptBudget::new(calls.borrow().keyspace, it));
         let asks_at = calls.borrow().keyspace.spent().records + ASKED_EVERY_RECORDS;
@@ -264,24 +260,24 @@ impl<'c, 't> TrialScriptHost<'c, 't> {
     }
 }
 
-impl TrialExecutionContext<'_> {
+impl TrialContext<'_> {
     /// Halts the script if it was killed or the leader has abandoned the speculative execution.
-    fn unless_ended(&self) -> Result<(), Halt> {
+    fn unless_ended(&self) -> Result<(), StopReason> {
         // Stop the whole speculative execution. After a mere kill, it would continue with the other
         // scripts, which may never end.
         if self.is_given_up.load(Ordering::Relaxed) {
-            return Err(Halt::TooLong);
+            return Err(StopReason::TooLong);
         }
         // Clear the flag: the kill is not meant for later scripts, which are executed again.
         if self.killed.load(Ordering::Relaxed) && self.killed.swap(false, Ordering::Relaxed) {
-            return Err(Halt::Killed);
+            return Err(StopReason::Killed);
         }
         Ok(())
     }
 }
 
 impl TrialScriptHost<'_, '_> {
-    fn answer(&mut self, words: &[Bytes]) -> Result<Reply, Halt> {
+    fn answer(&mut self, words: &[Bytes]) -> Result<Reply, StopReason> {
         let (mut calls, node) = (self.calls.borrow_mut(), self.inputs.node);
         if let Some(budget) = &self.budget {
             budget.call(calls.keyspace)?;
@@ -291,37 +287,35 @@ impl TrialScriptHost<'_, '_> {
             self.inputs.unless_ended()?;
         }
         match self.around.call(words, node) {
-            RedisCallDisposition::Answered(reply) => Ok(reply),
-            RedisCallDisposition::Aborted(reply) => {
-                self.why = Some(RequestAbortReason::Refused(reply));
-                Err(Halt::Killed)
+            CallAction::Answered(reply) => Ok(reply),
+            CallAction::Aborted(reply) => {
+                self.why = Some(AbortReason::Refused(reply));
+                Err(StopReason::Killed)
             }
-            RedisCallDisposition::Message(message) if !calls.publish(&message) => {
-                self.why = Some(RequestAbortReason::Full);
-                Err(Halt::Killed)
+            CallAction::Message(message) if !calls.publish(&message) => {
+                self.why = Some(AbortReason::Full);
+                Err(StopReason::Killed)
             }
-            RedisCallDisposition::Message(message) => {
-                let inquiry = Inquiry::Receivers(message.topic.clone());
+            CallAction::Message(message) => {
+                let pubsub_query = PubSubQuery::Receivers(message.topic.clone());
                 calls.messages.push(message);
                 drop(calls);
-                node.inquire(&inquiry, || self.go_on())
+                node.inquire(&pubsub_query, || self.go_on())
             }
-            RedisCallDisposition::Inquiry(inquiry) => {
+            CallAction::Inquiry(pubsub_query) => {
                 drop(calls);
-                node.inquire(&inquiry, || self.go_on())
+                node.inquire(&pubsub_query, || self.go_on())
             }
-            RedisCallDisposition::Command(spec) => {
-                calls.call(self.around.db, spec, words).map_err(|why| {
-                    self.why = Some(why);
-                    Halt::Killed
-                })
-            }
+            CallAction::Command(spec) => calls.call(self.around.db, spec, words).map_err(|why| {
+                self.why = Some(why);
+                StopReason::Killed
+            }),
         }
     }
 }
 
 impl Host for TrialScriptHost<'_, '_> {
-    fn call(&mut self, words: &[Bytes]) -> Result<Reply, Halt> {
+    fn call(&mut self, words: &[Bytes]) -> Result<Reply, StopReason> {
         let reply = self.answer(words)?;
         self.inputs.node.note(words, &reply);
         Ok(self.around.hide_key_names(words, reply))
@@ -331,7 +325,7 @@ impl Host for TrialScriptHost<'_, '_> {
         self.around.may(words)
     }
 
-    fn go_on(&mut self) -> Result<(), Halt> {
+    fn go_on(&mut self) -> Result<(), StopReason> {
         self.inputs.unless_ended()?;
         let keyspace = &*self.calls.borrow().keyspace;
         self.budget.as_mut().map_or(Ok(()), |budget| budget.question(keyspace))

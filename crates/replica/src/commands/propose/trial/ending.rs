@@ -5,9 +5,9 @@ use std::time::Duration;
 use quorate_api::limits::ENTRY_BYTES_TARGET;
 use quorate_api::{Reply, ReplyError};
 use quorate_consensus::NodeId;
-use quorate_consensus::planted::{self, Planted};
+use quorate_consensus::planted::{self, PlantedBug};
 
-use super::{TrialExecutionState, TrialStopReason, put_reply};
+use super::{TrialState, TrialStopReason, put_reply};
 use crate::commands::scripts::budget::ENTRY_RECORDS;
 use crate::encoding::entry::{self, Part, PartDecoder};
 
@@ -38,7 +38,7 @@ pub(super) struct ForwardedBatchRange {
 /// A point at which the entry can be cut: the lengths of everything that the speculative execution
 /// has collected so far.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct EntryTruncationPoint {
+pub(super) struct CutPoint {
     requests: usize,
     bytes: usize,
     messages: usize,
@@ -46,9 +46,9 @@ pub(super) struct EntryTruncationPoint {
     origin: Option<ForwardedBatchRange>,
 }
 
-impl TrialExecutionState<'_, '_, '_, '_> {
-    pub(super) fn here(&self) -> EntryTruncationPoint {
-        EntryTruncationPoint {
+impl TrialState<'_, '_, '_, '_> {
+    pub(super) fn here(&self) -> CutPoint {
+        CutPoint {
             requests: self.requests,
             bytes: self.out.len(),
             messages: self.calls.borrow().messages.len(),
@@ -59,7 +59,7 @@ impl TrialExecutionState<'_, '_, '_, '_> {
 
     /// Truncates the entry to the point `to`. The speculative state keeps the removed writes, so no
     /// request may execute afterwards.
-    pub(super) fn go_back(&mut self, to: EntryTruncationPoint) {
+    pub(super) fn go_back(&mut self, to: CutPoint) {
         self.out.truncate(to.bytes);
         self.calls.borrow_mut().messages.truncate(to.messages);
         self.served.carried.truncate(to.carried);
@@ -76,13 +76,13 @@ impl TrialExecutionState<'_, '_, '_, '_> {
     /// Returns how many more requests of the current forwarded batch the entry must include before
     /// it may end.
     fn owed(&self) -> usize {
-        let splits = self.inputs.format >= SPLIT_FORMAT && !planted::is(Planted::BatchCannotEnd);
+        let splits = self.inputs.format >= SPLIT_FORMAT && !planted::is(PlantedBug::BatchCannotEnd);
         let open = self.origin.filter(|it| !splits || it.requests[0] == self.requests);
         open.map_or(0, |origin| origin.requests[1].saturating_sub(self.requests))
     }
 
     /// If the entry may end before the next request, records that point and returns it.
-    pub(super) fn mark_ending(&mut self) -> Option<EntryTruncationPoint> {
+    pub(super) fn mark_ending(&mut self) -> Option<CutPoint> {
         (self.requests > 0 && self.owed() == 0).then(|| *self.ending.insert(self.here()))
     }
 
@@ -124,7 +124,7 @@ impl TrialExecutionState<'_, '_, '_, '_> {
     }
 
     /// Cuts the entry, and returns how many requests it has.
-    pub(super) fn end_at(&mut self, ending: EntryTruncationPoint) -> usize {
+    pub(super) fn end_at(&mut self, ending: CutPoint) -> usize {
         self.go_back(ending);
         if let Some(ForwardedBatchRange {
             node,

@@ -3,45 +3,46 @@
 
 use std::collections::BTreeSet;
 
-use quorate_api::functions::{self, Library, Policy};
+use quorate_api::functions::{self, Library, RestorePolicy};
 use quorate_api::limits::LIBRARIES_BYTES_MAX;
 use quorate_api::{Args, CommandId, Reply, ReplyError, Spec, command};
 use quorate_keyspace::functions::put_command;
 use quorate_keyspace::scripts::{Origin, SEEN_BYTES_MAX};
-use quorate_script::{Halt, sha1_hex};
+use quorate_script::{StopReason, sha1_hex};
 
 use super::calls::TrialScriptHost;
-use super::{RequestAbortReason, TrialExecutionState};
+use super::{AbortReason, TrialState};
 use crate::commands::scripts::code::{LuaCode, LuaCodeRef, reply_to};
 use crate::commands::scripts::context::ScriptContext;
 
-impl From<Reply> for RequestAbortReason {
+impl From<Reply> for AbortReason {
     fn from(reply: Reply) -> Self {
         Self::Answered(reply)
     }
 }
 
-impl From<ReplyError> for RequestAbortReason {
+impl From<ReplyError> for AbortReason {
     fn from(error: ReplyError) -> Self {
         Self::Answered(Reply::Error(error))
     }
 }
 
 /// Returns why Lua was halted, preferring the more precise reason that `caller` has recorded.
-fn why(halt: Halt, caller: &mut TrialScriptHost<'_, '_>) -> RequestAbortReason {
-    caller.why.take().unwrap_or_else(|| {
-        reply_to(halt).map_or_else(RequestAbortReason::Failed, RequestAbortReason::Refused)
-    })
+fn why(halt: StopReason, caller: &mut TrialScriptHost<'_, '_>) -> AbortReason {
+    caller
+        .why
+        .take()
+        .unwrap_or_else(|| reply_to(halt).map_or_else(AbortReason::Failed, AbortReason::Refused))
 }
 
-impl<'c, 't> TrialExecutionState<'_, '_, 'c, 't> {
+impl<'c, 't> TrialState<'_, '_, 'c, 't> {
     /// Executes a command that needs Lua, which the flag `TRIED` indicates.
     pub(super) fn with_lua(
         &mut self,
         db: u8,
         spec: &Spec,
         args: Args<'_>,
-    ) -> Result<Reply, RequestAbortReason> {
+    ) -> Result<Reply, AbortReason> {
         let outcome = match (spec.id, LuaCodeRef::of(spec, args)) {
             (_, Some(wanted)) => self.call(db, spec, wanted, args),
             (CommandId::ScriptLoad, _) => self.keep_script(db, spec, args.at(1), Origin::Load),
@@ -51,7 +52,7 @@ impl<'c, 't> TrialExecutionState<'_, '_, 'c, 't> {
             _ => unreachable!("{} has no Lua", spec.name),
         };
         match outcome {
-            Ok(reply) | Err(RequestAbortReason::Answered(reply)) => Ok(reply),
+            Ok(reply) | Err(AbortReason::Answered(reply)) => Ok(reply),
             halted => halted,
         }
     }
@@ -79,7 +80,7 @@ impl<'c, 't> TrialExecutionState<'_, '_, 'c, 't> {
         spec: &Spec,
         wanted: LuaCodeRef<'_>,
         args: Args<'_>,
-    ) -> Result<Reply, RequestAbortReason> {
+    ) -> Result<Reply, AbortReason> {
         let code = self.find(db, spec, wanted)?;
         let mut around = self.surroundings(db, spec);
         let on_lane_us = self.inputs.loop_since.is_none().then_some(around.time_us);
@@ -102,7 +103,7 @@ impl<'c, 't> TrialExecutionState<'_, '_, 'c, 't> {
         db: u8,
         spec: &Spec,
         wanted: LuaCodeRef<'a>,
-    ) -> Result<LuaCode<'a>, RequestAbortReason> {
+    ) -> Result<LuaCode<'a>, AbortReason> {
         match wanted {
             LuaCodeRef::Sha(sha) => {
                 return Ok(LuaCode::stored(self.calls.borrow_mut().use_script(db, sha)?)?);
@@ -122,7 +123,7 @@ impl<'c, 't> TrialExecutionState<'_, '_, 'c, 't> {
         spec: &Spec,
         body: &[u8],
         origin: Origin,
-    ) -> Result<Reply, RequestAbortReason> {
+    ) -> Result<Reply, AbortReason> {
         let sha = sha1_hex(body);
         if origin == Origin::Load || self.calls.borrow_mut().use_script(db, &sha)?.is_none() {
             let caller = self.caller(self.surroundings(db, spec));
@@ -140,19 +141,14 @@ impl<'c, 't> TrialExecutionState<'_, '_, 'c, 't> {
 
     /// Executes FUNCTION.LOAD or FUNCTION.RESTORE, whose arguments are `policy [code ...]`. The
     /// entry records each library with the functions that the library registered on the leader.
-    fn add_libraries(
-        &mut self,
-        db: u8,
-        spec: &Spec,
-        args: Args<'_>,
-    ) -> Result<Reply, RequestAbortReason> {
+    fn add_libraries(&mut self, db: u8, spec: &Spec, args: Args<'_>) -> Result<Reply, AbortReason> {
         let policy = if args.at(1) == functions::REPEAT {
             let stored = self.calls.borrow().keyspace.code().libraries()?;
             let stored = BTreeSet::from_iter(stored.iter().map(|code| &**code));
             let is_repeated = args.iter_from(2).all(|code| stored.contains(code));
-            if is_repeated { Policy::Replace } else { Policy::Append }
+            if is_repeated { RestorePolicy::Replace } else { RestorePolicy::Append }
         } else {
-            Policy::from_word(args.at(1)).ok_or_else(Reply::syntax)?
+            RestorePolicy::from_word(args.at(1)).ok_or_else(Reply::syntax)?
         };
         // Use one script host for all libraries, so that they share one work budget.
         let mut caller = self.caller(self.surroundings(db, spec));
@@ -169,7 +165,7 @@ impl<'c, 't> TrialExecutionState<'_, '_, 'c, 't> {
         }
         let calls = &mut *self.calls.borrow_mut();
         let loaded = libraries.first().filter(|_| spec.id == CommandId::FunctionLoad);
-        if let Some(Library { name, .. }) = loaded.filter(|_| policy == Policy::Append)
+        if let Some(Library { name, .. }) = loaded.filter(|_| policy == RestorePolicy::Append)
             && calls.keyspace.code().has_library(name)?
         {
             return Ok(Reply::err(format!("Library '{}' already exists", name.escape_ascii())));

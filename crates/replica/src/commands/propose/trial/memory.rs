@@ -3,10 +3,10 @@
 
 use quorate_api::command::{Cost, Family};
 use quorate_api::{ErrorCode, Reply};
-use quorate_consensus::planted::{self, Planted};
+use quorate_consensus::planted::{self, PlantedBug};
 use quorate_keyspace::Sizes;
 
-use super::{TrialExecutionState, TrialStopReason};
+use super::{TrialState, TrialStopReason};
 use crate::encoding::entry::{Part, PartDecoder, WorkEstimate};
 
 /// Returns the OOM error for a request that needs more memory than is free.
@@ -16,7 +16,7 @@ pub(super) fn too_large() -> Reply {
     Reply::error(ErrorCode::Oom, text)
 }
 
-impl TrialExecutionState<'_, '_, '_, '_> {
+impl TrialState<'_, '_, '_, '_> {
     /// Returns whether the data, including the speculative writes so far, has reached the limit.
     pub(super) fn is_full(&self) -> bool {
         let below_limit = self.inputs.space.below_limit.max(self.versioned_bytes);
@@ -92,7 +92,7 @@ impl TrialExecutionState<'_, '_, '_, '_> {
         // a pass over all the entry's writes, so the request is deferred to its own entry if
         // possible.
         if grows
-            && !planted::is(Planted::CeilingIgnored)
+            && !planted::is(PlantedBug::CeilingIgnored)
             && growth > self.growth.max(growth_max)
             && (self.ending.is_some() || self.calls.borrow().keyspace.net_growth()? > growth_max)
         {

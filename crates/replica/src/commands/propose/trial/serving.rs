@@ -3,10 +3,10 @@
 
 use std::sync::Arc;
 
-use quorate_consensus::planted::{self, Planted};
+use quorate_consensus::planted::{self, PlantedBug};
 
-use super::{TrialClientRequest, TrialExecutionState, TrialStopReason};
-use crate::commands::tickets::waiting::{AwaitedKey, BlockedCommandIndex, BlockedCommandRecord};
+use super::{TrialRequest, TrialState, TrialStopReason};
+use crate::commands::tickets::waiting::{AwaitedKey, BlockedCommand, BlockedCommandIndex};
 use crate::encoding::entry::{self, PartDecoder};
 use crate::state::machine::is_nothing;
 
@@ -23,7 +23,7 @@ pub(crate) struct BlockedClientsView {
 
 /// Describes which blocked clients an entry serves.
 #[derive(Debug, Default)]
-pub(crate) struct ServedBlockedClients {
+pub(crate) struct ServedClients {
     /// The IDs of the blocked commands that the entry retries after the writes that unblock them.
     pub(crate) carried: Vec<u64>,
     /// The entry ends at a point where another blocked client could be served.
@@ -34,12 +34,12 @@ pub(crate) struct ServedBlockedClients {
     pub(crate) has_refused: bool,
 }
 
-impl<'c> TrialExecutionState<'_, '_, 'c, '_> {
+impl<'c> TrialState<'_, '_, 'c, '_> {
     /// Retries all blocked commands that can be served after `request`, the oldest first. If a
     /// retry does not fit, the entry ends, so that no later write takes that client's element.
     pub(super) fn serve_clients(
         &mut self,
-        request: &TrialClientRequest<'_>,
+        request: &TrialRequest<'_>,
     ) -> Result<(), TrialStopReason> {
         let had_left = self.served.has_left;
         while let Some((number, ticket)) = self.next_client() {
@@ -54,44 +54,44 @@ impl<'c> TrialExecutionState<'_, '_, 'c, '_> {
         Ok(())
     }
 
-    fn next_client(&mut self) -> Option<(u64, &'c BlockedCommandRecord)> {
-        let (carrier, keyspace) = (self.carrier.as_mut()?, &mut *self.calls.borrow_mut().keyspace);
-        carrier.note(keyspace.take_changes());
-        carrier.next(|((db, key), kind), _| keyspace.has_supply_within(*db, key, kind))
+    fn next_client(&mut self) -> Option<(u64, &'c BlockedCommand)> {
+        let (retry_selector, keyspace) =
+            (self.retry_selector.as_mut()?, &mut *self.calls.borrow_mut().keyspace);
+        retry_selector.note(keyspace.take_changes());
+        retry_selector.next(|((db, key), kind), _| keyspace.has_supply_within(*db, key, kind))
     }
 
-    fn has_space(
-        &mut self,
-        request: &TrialClientRequest<'_>,
-        ticket: &BlockedCommandRecord,
-    ) -> bool {
+    fn has_space(&mut self, request: &TrialRequest<'_>, ticket: &BlockedCommand) -> bool {
         let space = self.space_for(request);
         self.inputs.clients.is_some_and(|clients| clients.may_carry)
             && !ticket.goes_first
             && ticket.part.len() < space.bytes
             && self.calls.borrow().keyspace.position() + 1 < space.position
-            && self.carrier.as_mut().is_some_and(|carrier| carrier.admit(ticket))
+            && self
+                .retry_selector
+                .as_mut()
+                .is_some_and(|retry_selector| retry_selector.admit(ticket))
     }
 
     /// Retries the blocked command `ticket`. Returns false if it found nothing: the client is still
     /// blocked, and a later push in this entry would skip that client.
     fn attempt(
         &mut self,
-        behind: &TrialClientRequest<'_>,
+        behind: &TrialRequest<'_>,
         number: u64,
-        ticket: &BlockedCommandRecord,
+        ticket: &BlockedCommand,
     ) -> Result<bool, TrialStopReason> {
         let (before, mut encoded) = (self.here(), Vec::new());
         entry::put_attempt(&mut encoded, number, &ticket.part);
         let mut parts = PartDecoder::bare(&encoded, Vec::new());
         let part = parts.next()?.ok_or_else(|| parts.wrong("an empty attempt"))?;
-        let request = TrialClientRequest { name: None, encoded: [&[], &encoded], ..*behind };
+        let request = TrialRequest { name: None, encoded: [&[], &encoded], ..*behind };
         match self.take_part(&request, (&parts, &part)) {
             Ok(reply) => {
                 self.served.carried.push(number);
                 Ok(!reply.as_ref().is_some_and(is_nothing))
             }
-            Err(TrialStopReason::Ends(_)) if planted::is(Planted::AttemptRefusedBehindPush) => {
+            Err(TrialStopReason::Ends(_)) if planted::is(PlantedBug::AttemptRefusedBehindPush) => {
                 self.go_back(before);
                 self.put_refusal((&parts, &part), &super::memory::too_large());
                 self.served.carried.push(number);

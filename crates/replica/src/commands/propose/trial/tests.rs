@@ -13,7 +13,7 @@ use crate::commands::scripts::node::SharedScriptState;
 use crate::state::machine::{ApplyOutput, StateMachine as State};
 
 fn killed() -> Reply {
-    crate::commands::scripts::code::reply_to(quorate_script::Halt::Killed).unwrap()
+    crate::commands::scripts::code::reply_to(quorate_script::StopReason::Killed).unwrap()
 }
 
 fn no_script() -> Reply {
@@ -73,7 +73,7 @@ struct TrialFixture {
     runs: u64,
     is_given_up: AtomicBool,
     lane_clock: Option<ScriptClock>,
-    space: DataGrowthAllowance,
+    space: GrowthAllowance,
     known: Option<free_space::EntryGrowthBounds>,
 }
 
@@ -92,7 +92,7 @@ impl Default for TrialFixture {
             runs: 0,
             lane_clock: None,
             is_given_up: AtomicBool::new(false),
-            space: DataGrowthAllowance {
+            space: GrowthAllowance {
                 evictable: 0,
                 below_limit: u64::MAX,
                 below_ceiling: u64::MAX,
@@ -157,7 +157,7 @@ impl TrialFixture {
         self.timestamp_ms += 10;
         entry::seal(&mut input, self.timestamp_ms, 0x5eed);
         let unobserved = AtomicBool::new(false);
-        let inputs = TrialExecutionContext {
+        let inputs = TrialContext {
             loop_since: clock.map(|clock| (clock, clock.now())),
             lane_since: self.lane_clock.as_ref().map(|clock| (clock as &dyn Clock, clock.now())),
             has_ended_script: self

@@ -4,15 +4,15 @@ use std::collections::{BTreeMap, VecDeque};
 
 use quorate_api::limits::ENTRY_COMMANDS_MAX;
 use quorate_consensus::NodeId;
-use quorate_consensus::planted::{self, Planted};
+use quorate_consensus::planted::{self, PlantedBug};
 use quorate_env::Mono;
 use quorate_keyspace::Keyspace;
 
 use super::{LocalWriteBatch, PipelinedReadOrder, SPARE_BYTES_MAX};
 use crate::commands::write::group_commit::GroupCommit;
-use crate::commands::write::in_flight::InFlight;
+use crate::commands::write::in_flight::InFlightWrites;
 use crate::commands::write::origins::WritesPerMember;
-use crate::context::service::Class;
+use crate::context::service::CommandClass;
 use crate::context::session::ReplyHandle;
 
 /// All writes of this node that are not answered yet.
@@ -20,7 +20,7 @@ use crate::context::session::ReplyHandle;
 pub(crate) struct PendingWrites {
     /// The batches that are neither proposed nor forwarded. New writes join the last batch.
     open: VecDeque<LocalWriteBatch>,
-    pub(crate) in_flight: InFlight,
+    pub(crate) in_flight: InFlightWrites,
     /// How many sequence numbers this node has assigned to forwarded writes.
     numbers_assigned: u64,
     /// Empty buffers that new batches reuse.
@@ -45,7 +45,7 @@ impl PendingWrites {
 
     /// Returns how many commands are in the oldest unsent batch.
     pub(crate) fn accumulated(&self) -> usize {
-        self.first().map_or(0, |batch| batch.waiters.len())
+        self.first().map_or(0, |batch| batch.reply_handles.len())
     }
 
     /// True if more than one batch is queued, so that new writes no longer join the oldest one.
@@ -75,7 +75,7 @@ impl PendingWrites {
         &mut self,
         now: impl FnOnce() -> Mono,
         commands: usize,
-        waiter: ReplyHandle,
+        reply_handle: ReplyHandle,
         encode: impl FnOnce(&mut Vec<u8>),
     ) {
         let fits = |batch: &LocalWriteBatch| {
@@ -90,12 +90,12 @@ impl PendingWrites {
             });
         }
         let Some(batch) = self.open.back_mut() else { return };
-        batch.push(commands, waiter, encode);
+        batch.push(commands, reply_handle, encode);
     }
 
     /// Returns whether the newest batch can accept a pipelined read after its last write.
     pub(crate) fn accepts_reads(&self) -> bool {
-        if planted::is(Planted::ReadPlacedTooLate) && !self.in_flight.is_empty() {
+        if planted::is(PlantedBug::ReadPlacedTooLate) && !self.in_flight.is_empty() {
             return true;
         }
         self.open.back().is_some_and(|batch| !batch.is_complete())
@@ -106,22 +106,22 @@ impl PendingWrites {
     pub(crate) fn place(
         &mut self,
         side: PipelinedReadOrder,
-        waiter: ReplyHandle,
+        reply_handle: ReplyHandle,
         part: &[u8],
         keyspace: Option<&Keyspace>,
     ) {
-        if planted::is(Planted::ReadPlacedTooLate)
+        if planted::is(PlantedBug::ReadPlacedTooLate)
             && self.open.back().is_none_or(LocalWriteBatch::is_complete)
             && let Some(last) = self.in_flight.last_for_planted_bug()
         {
-            return last.insert_read(side, waiter, part, true);
+            return last.insert_read(side, reply_handle, part, true);
         }
-        // Without a batch, `waiter` is dropped, which sends an error to its client.
+        // Without a batch, `reply_handle` is dropped, which sends an error to its client.
         let Some(batch) = self.open.back_mut() else { return };
-        let keyspace = keyspace.filter(|_| !waiter.kind().is_wide());
+        let keyspace = keyspace.filter(|_| !reply_handle.kind().is_wide());
         let wants_keys =
             keyspace.is_some_and(|keyspace| batch.count_cold_keys(side, part, keyspace));
-        batch.insert_read(side, waiter, part, wants_keys);
+        batch.insert_read(side, reply_handle, part, wants_keys);
     }
 
     /// Removes the oldest batch that is neither proposed nor forwarded.
@@ -139,9 +139,9 @@ impl PendingWrites {
     }
 
     /// Removes the queued writes of the classes for which `fits` returns true.
-    pub(crate) fn extract(&mut self, fits: impl Fn(Class) -> bool) -> Vec<LocalWriteBatch> {
+    pub(crate) fn extract(&mut self, fits: impl Fn(CommandClass) -> bool) -> Vec<LocalWriteBatch> {
         let removed = self.open.iter_mut().filter_map(|batch| batch.extract(&fits)).collect();
-        self.open.retain(|batch| !batch.waiters.is_empty());
+        self.open.retain(|batch| !batch.reply_handles.is_empty());
         removed
     }
 

@@ -8,36 +8,36 @@ use std::time::Duration;
 use quorate_api::{Answer, Error, Reply};
 use quorate_keyspace::DropStep;
 
-use super::{ATTEMPTS_MAX, MultiStepWriteRequest};
+use super::{ATTEMPTS_MAX, StagingRequest};
 use crate::commands::write::batch::PendingWrites;
 use crate::commands::write::own::write_in;
 use crate::context::local::ReplicaContext;
-use crate::context::session::SharedSessionState;
+use crate::context::session::SharedSession;
 
 /// The time limit of FT.DROPINDEX, which might otherwise never finish if clients add documents
 /// faster than it deletes them.
 const DURATION_MAX: Duration = Duration::from_secs(3600);
 
 /// A running FT.DROPINDEX command, which has one step in progress.
-pub(super) struct RunningSearchIndexDrop {
-    pub(super) request: MultiStepWriteRequest,
+pub(super) struct IndexDrop {
+    pub(super) request: StagingRequest,
     step: DropStep,
     /// Receives the replies to the steps.
-    session: SharedSessionState,
+    session: SharedSession,
     /// How often the current step has been submitted.
     attempts: u32,
 }
 
-impl RunningSearchIndexDrop {
+impl IndexDrop {
     pub(super) fn start(
         on: &ReplicaContext,
         writes: &mut PendingWrites,
-        request: MultiStepWriteRequest,
+        request: StagingRequest,
     ) -> Self {
         let mut started = Self {
             request,
             step: DropStep::default(),
-            session: SharedSessionState::default(),
+            session: SharedSession::default(),
             attempts: 0,
         };
         started.submit_step(on, writes);
@@ -45,7 +45,7 @@ impl RunningSearchIndexDrop {
     }
 
     fn submit_step(&mut self, on: &ReplicaContext, writes: &mut PendingWrites) {
-        let MultiStepWriteRequest { db, spec, conditions, .. } = self.request;
+        let StagingRequest { db, spec, conditions, .. } = self.request;
         let args = self.step.command(self.request.args.as_args());
         writes.push_command(on, write_in(&self.session), (conditions, db), spec.id, args.as_args());
         self.attempts += 1;

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use quorate_api::size;
 use quorate_consensus::Index;
 use quorate_consensus::snapshot::{
-    SnapshotError, SnapshotPieceSink, SnapshotStore, SnapshotTransferPiece, StreamingSnapshotReader,
+    SnapshotError, SnapshotPieceSink, SnapshotStore, StreamingSnapshotReader, TransferPiece,
 };
 use quorate_engine::{EngineError, EngineFactory};
 use quorate_env::DiskFile;
@@ -20,7 +20,7 @@ use quorate_env::DiskFile;
 use crate::storage::snapshots::file::{RestoredState, SnapshotLoader, note_of};
 
 /// The storage in which a [`SnapshotSink`] is created for each incoming snapshot.
-pub(super) struct IncomingSnapshotStorage {
+pub(super) struct SinkFactory {
     pub(super) store: SnapshotStore,
     pub(super) factory: Arc<dyn EngineFactory>,
     pub(super) engine_dir: PathBuf,
@@ -51,7 +51,7 @@ impl Drop for TemporaryFile {
 }
 
 impl TemporaryFile {
-    fn write(&self, piece: &SnapshotTransferPiece) -> io::Result<()> {
+    fn write(&self, piece: &TransferPiece) -> io::Result<()> {
         self.file.write_at(&[IoSlice::new(&piece.bytes)], piece.offset)?;
         if piece.is_last() { self.file.sync_all() } else { Ok(()) }
     }
@@ -60,7 +60,7 @@ impl TemporaryFile {
 impl SnapshotPieceSink for SnapshotSink {
     type Error = ReceiveError;
 
-    fn take(&mut self, piece: &SnapshotTransferPiece) -> Result<(), ReceiveError> {
+    fn take(&mut self, piece: &TransferPiece) -> Result<(), ReceiveError> {
         let taken = match self {
             Self::File(temporary) => temporary.write(piece).map_err(|source| SnapshotError::Io {
                 file: temporary.path.display().to_string(),
@@ -75,7 +75,7 @@ impl SnapshotPieceSink for SnapshotSink {
     }
 }
 
-impl IncomingSnapshotStorage {
+impl SinkFactory {
     /// Creates the destination of a transfer when its first piece arrives.
     pub(super) fn open(&self) -> Result<SnapshotSink, ReceiveError> {
         let Self { store, factory, engine_dir, is_durable } = self;
@@ -118,7 +118,7 @@ impl IncomingSnapshotStorage {
     /// into memory may use at most `memory_max` bytes.
     pub(super) fn finish(
         &self,
-        landing: SnapshotSink,
+        snapshot_sink: SnapshotSink,
         index: Index,
         memory_max: u64,
     ) -> Result<Box<RestoredState>, ReceiveError> {
@@ -129,7 +129,7 @@ impl IncomingSnapshotStorage {
             let why = "the received snapshot differs from the one that the sender announced";
             Err(ReceiveError { why: why.to_owned(), no_space: false })
         };
-        match landing {
+        match snapshot_sink {
             SnapshotSink::File(mut temporary) => {
                 let restored = announced(self.load(&temporary.path, memory_max)?)?;
                 self.store.publish(&temporary.path, index)?;

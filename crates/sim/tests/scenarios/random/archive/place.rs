@@ -8,14 +8,14 @@ use std::rc::Rc;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
-use quorate_api::backup::archive::{Errand, Gap};
+use quorate_api::backup::archive::{Gap, UploadRequest};
 use quorate_api::backup::{History, Schedule, ShardHistory, Success};
 use quorate_api::status::Role;
 use quorate_api::{Api, Consistency, OwnedCall};
 use quorate_backup::{Destination, File, Name, Upload, archive};
 use quorate_env::Env;
 use quorate_node::Node;
-use quorate_offline::backup::Unpacker;
+use quorate_offline::backup::BlockReader;
 use quorate_sim::cluster::NodeSpec;
 use quorate_sim::world::Chance;
 use tokio::sync::mpsc;
@@ -69,9 +69,9 @@ impl Place {
 
     /// Serves the archive requests of node `number`, and randomly delays some requests or
     /// responses.
-    async fn store_for(self, number: u64, env: Env, mut errands: mpsc::Receiver<Errand>) {
+    async fn store_for(self, number: u64, env: Env, mut errands: mpsc::Receiver<UploadRequest>) {
         let hang = || env.clock.sleep(Duration::from_millis(env.rng.below(15_000)));
-        while let Some(mut errand) = errands.recv().await {
+        while let Some(mut upload_request) = errands.recv().await {
             if self.is_struck(10) {
                 hang().await;
             }
@@ -80,7 +80,7 @@ impl Place {
             }
             // The simulator has one thread, so all chunks must be buffered before the blocking
             // call.
-            if let Errand::Store { pieces, .. } = &mut errand {
+            if let UploadRequest::Store { pieces, .. } = &mut upload_request {
                 let (sender, all) = mpsc::channel(1 << 16);
                 while let Some(piece) = pieces.recv().await {
                     sender.try_send(piece).unwrap();
@@ -90,7 +90,7 @@ impl Place {
             if self.is_struck(20) {
                 hang().await;
             }
-            archive::carry_out(&self, errand);
+            archive::carry_out(&self, upload_request);
         }
     }
 
@@ -131,7 +131,7 @@ impl Place {
             file.extend(piece.ok()?);
         }
         let (index, place) = (backup.index, schedule().place());
-        let contents = Unpacker::new(file.as_slice()).ok()?.contents().clone();
+        let contents = BlockReader::new(file.as_slice()).ok()?.contents().clone();
         let (cluster, shards) = (history.cluster.clone(), contents.count());
         let name = Name { at_ms, index, cluster, shards }.to_string();
         let indexes = contents.shards.iter().map(|part| part.state.index);

@@ -10,27 +10,25 @@ use quorate_consensus::{Index, Term};
 
 use super::*;
 use crate::commands::write::batch::{BatchFromFollower, NextEntryBatches, SCRIPTS_MAX};
-use crate::commands::write::in_flight::{Evidence, Forwarded};
-use crate::commands::write::inbound::{Inbound, LeaderQueue};
+use crate::commands::write::in_flight::{ForwardedBatch, LossProof};
+use crate::commands::write::inbound::{FollowerBatches, LeaderQueue};
 use crate::context::session::{
-    CommandAwaitingPredecessors, CommandKind, CommandStartDecision, PipelinedWideReadCounter,
-    ReadSizeClass, SharedSessionState,
+    CommandKind, QueuedCommand, ReadSizeClass, SharedSession, StartDecision, WideReadCounter,
 };
 use crate::encoding::entry::{self, ApplyDurationClass, PartDecoder, WorkEstimate};
 use crate::state::machine::ReplyDestination;
 
 fn push(writes: &mut PendingWrites, bytes: &[u8]) {
-    let CommandStartDecision::Go(waiter) = SharedSessionState::default().enter(CommandKind::Write)
-    else {
+    let StartDecision::Go(reply_handle) = SharedSession::default().enter(CommandKind::Write) else {
         panic!("held")
     };
-    writes.push(Mono::default, 1, waiter, |out| out.extend_from_slice(bytes));
+    writes.push(Mono::default, 1, reply_handle, |out| out.extend_from_slice(bytes));
 }
 
 /// Forwards the oldest batch to the leader of `term`.
 fn send(writes: &mut PendingWrites, number: u64, term: u64) {
     let (batch, since) = (writes.pop().unwrap(), Mono::default());
-    let sent = Forwarded { leader: NodeId(2), term: Term(term), batch, since };
+    let sent = ForwardedBatch { leader: NodeId(2), term: Term(term), batch, since };
     writes.in_flight.push_forwarded(number, sent);
 }
 
@@ -41,15 +39,15 @@ fn evidence_reclaims_only_the_batches_that_it_proves_to_be_lost() {
         push(&mut writes, number.to_string().as_bytes());
         send(&mut writes, number, term);
     }
-    let mut reclaim = |evidence| {
-        let lost = writes.in_flight.reclaim(evidence).forwarded;
+    let mut reclaim = |loss_proof| {
+        let lost = writes.in_flight.reclaim(loss_proof).forwarded;
         lost.into_iter().flat_map(|sent| sent.batch.parts).collect::<Vec<_>>()
     };
-    assert_eq!(reclaim(Evidence::LaterTerm(Term(1))), b"");
-    assert_eq!(reclaim(Evidence::LaterTerm(Term(2))), b"1");
-    assert_eq!(reclaim(Evidence::Refused { number: 3 }), b"3");
-    assert_eq!(reclaim(Evidence::LaterWrite { number: 4 }), b"2");
-    assert_eq!(reclaim(Evidence::LaterTerm(Term(3))), b"45");
+    assert_eq!(reclaim(LossProof::LaterTerm(Term(1))), b"");
+    assert_eq!(reclaim(LossProof::LaterTerm(Term(2))), b"1");
+    assert_eq!(reclaim(LossProof::Refused { number: 3 }), b"3");
+    assert_eq!(reclaim(LossProof::LaterWrite { number: 4 }), b"2");
+    assert_eq!(reclaim(LossProof::LaterTerm(Term(3))), b"45");
 }
 
 fn forwarded(number: u64) -> BatchFromFollower {
@@ -65,7 +63,7 @@ fn forwarded(number: u64) -> BatchFromFollower {
 
 #[test]
 fn a_forward_that_comes_behind_a_later_one_or_twice_is_not_taken() {
-    let (mut own, mut inbound) = (PendingWrites::default(), Inbound::default());
+    let (mut own, mut inbound) = (PendingWrites::default(), FollowerBatches::default());
     let writes = LeaderQueue::new(&mut own, &mut inbound);
     let epoch = 7 << 32;
     assert!(writes.inbound.accept(forwarded(epoch + 2)).is_ok());
@@ -76,11 +74,10 @@ fn a_forward_that_comes_behind_a_later_one_or_twice_is_not_taken() {
 }
 
 fn place(writes: &mut PendingWrites, side: PipelinedReadOrder, part: &[u8]) {
-    let CommandStartDecision::Go(waiter) = SharedSessionState::default().enter(CommandKind::Write)
-    else {
+    let StartDecision::Go(reply_handle) = SharedSession::default().enter(CommandKind::Write) else {
         panic!("held")
     };
-    writes.place(side, waiter, part, None);
+    writes.place(side, reply_handle, part, None);
 }
 
 #[test]
@@ -126,7 +123,7 @@ fn waiters_stand_in_the_order_of_their_answers_and_reads_go_with_their_batch() {
 
 #[test]
 fn a_batch_takes_no_more_scripts_than_the_loop_has_time_for() {
-    let (mut own, mut inbound) = (PendingWrites::default(), Inbound::default());
+    let (mut own, mut inbound) = (PendingWrites::default(), FollowerBatches::default());
     let writes = LeaderQueue::new(&mut own, &mut inbound);
     let [low, high] = (quorate_api::CommandId::Evalsha as u16).to_le_bytes();
     for _ in 0..SCRIPTS_MAX {
@@ -153,7 +150,7 @@ fn smallest(commands: usize, blocks: usize) -> Vec<u8> {
 
 #[test]
 fn an_entry_never_has_more_commands_than_positions_however_small_they_are() {
-    let (mut own, mut inbound) = (PendingWrites::default(), Inbound::default());
+    let (mut own, mut inbound) = (PendingWrites::default(), FollowerBatches::default());
     let mut writes = LeaderQueue::new(&mut own, &mut inbound);
     push(writes.own, &smallest(100_000, 0));
     push(writes.own, &smallest(0, 1));
@@ -178,7 +175,7 @@ fn an_entry_never_has_more_commands_than_positions_however_small_they_are() {
 #[test]
 fn a_large_batch_of_a_member_is_not_kept_waiting_by_this_nodes_own_writes() {
     for (own_bytes, entries) in [(1, 1), (30 << 20, 2)] {
-        let (mut own, mut inbound) = (PendingWrites::default(), Inbound::default());
+        let (mut own, mut inbound) = (PendingWrites::default(), FollowerBatches::default());
         let mut writes = LeaderQueue::new(&mut own, &mut inbound);
         let parts = Bytes::from(vec![0; 20 << 20]);
         assert!(writes.inbound.accept(BatchFromFollower { parts, ..forwarded(1) }).is_ok());
@@ -200,25 +197,25 @@ fn a_large_batch_of_a_member_is_not_kept_waiting_by_this_nodes_own_writes() {
 
 /// Queues a write followed by a read, both from the same session.
 fn push_pair(writes: &mut PendingWrites, write: &[&str], read: &str) {
-    let pipeline = SharedSessionState::default();
-    let CommandStartDecision::Go(waiter) = pipeline.enter(CommandKind::Write) else {
+    let shared_session = SharedSession::default();
+    let StartDecision::Go(reply_handle) = shared_session.enter(CommandKind::Write) else {
         panic!("held")
     };
     let call = OwnedCall::new(write).unwrap();
-    writes.push(Mono::default, 1, waiter, |out| entry::put_command(out, &call.as_call()));
+    writes.push(Mono::default, 1, reply_handle, |out| entry::put_command(out, &call.as_call()));
     let kind = CommandKind::Read(Consistency::Linearizable, ReadSizeClass::Keys);
-    let CommandStartDecision::Hold(number) = pipeline.enter(kind) else { panic!("it has to wait") };
+    let StartDecision::Hold(number) = shared_session.enter(kind) else { panic!("it has to wait") };
     let mut part = Vec::new();
     entry::put_command(&mut part, &OwnedCall::new(["GET", read]).unwrap().as_call());
-    pipeline.hold(CommandAwaitingPredecessors {
+    shared_session.hold(QueuedCommand {
         kind,
         number,
         part,
-        demand: crate::context::admission::demand::WriteCostAndPriority::default(),
+        demand: crate::context::admission::demand::WriteDemand::default(),
     });
-    let (waiter, part) =
-        pipeline.release(writes.accepts_reads(), &PipelinedWideReadCounter::default()).unwrap();
-    writes.place(PipelinedReadOrder::After, waiter, &part, None);
+    let (reply_handle, part) =
+        shared_session.release(writes.accepts_reads(), &WideReadCounter::default()).unwrap();
+    writes.place(PipelinedReadOrder::After, reply_handle, &part, None);
 }
 
 #[test]
@@ -233,7 +230,7 @@ fn a_batch_with_many_scripts_goes_to_the_leader_in_several_that_keep_their_order
     assert_eq!(batches.iter().flat_map(|batch| batch.parts.clone()).collect::<Vec<_>>(), all);
     let mut reads = Vec::new();
     for batch in &batches {
-        let is_placed: Vec<_> = batch.waiters.iter().map(ReplyHandle::is_placed).collect();
+        let is_placed: Vec<_> = batch.reply_handles.iter().map(ReplyHandle::is_placed).collect();
         assert!(is_placed.chunks(2).all(|pair| matches!(pair, [false, true] | [false])));
         reads.extend(batch.placed.as_ref().unwrap().cut().concat());
     }
@@ -263,7 +260,7 @@ fn of_member(from: u64, number: u64, count: usize) -> BatchFromFollower {
 
 #[test]
 fn the_rest_of_a_batch_begins_an_entry_and_all_others_get_their_turn() {
-    let (mut own, mut inbound) = (PendingWrites::default(), Inbound::default());
+    let (mut own, mut inbound) = (PendingWrites::default(), FollowerBatches::default());
     let mut writes = LeaderQueue::new(&mut own, &mut inbound);
     (0..2).for_each(|_| push_pair(writes.own, &["EVAL", "return 1", "0"], "k"));
     for (from, number, count) in [(2, 10, 3), (2, 13, 1), (3, 50, 1)] {
@@ -285,7 +282,7 @@ fn the_rest_of_a_batch_begins_an_entry_and_all_others_get_their_turn() {
 
 #[test]
 fn a_rest_that_waits_keeps_its_turn_while_the_entries_of_the_leader_end_early() {
-    let (mut own, mut inbound) = (PendingWrites::default(), Inbound::default());
+    let (mut own, mut inbound) = (PendingWrites::default(), FollowerBatches::default());
     let mut writes = LeaderQueue::new(&mut own, &mut inbound);
     assert!(
         writes
@@ -304,7 +301,7 @@ fn a_rest_that_waits_keeps_its_turn_while_the_entries_of_the_leader_end_early() 
 
 #[test]
 fn a_batch_that_gets_on_is_not_overdue_although_it_never_becomes_empty() {
-    let (mut own, mut inbound) = (PendingWrites::default(), Inbound::default());
+    let (mut own, mut inbound) = (PendingWrites::default(), FollowerBatches::default());
     let mut writes = LeaderQueue::new(&mut own, &mut inbound);
     (0..2).for_each(|_| push_pair(writes.own, &["EVAL", "return 1", "0"], "k"));
     let (mut taken, now) = (writes.take_next().unwrap(), Mono::default() + Duration::from_secs(9));
@@ -318,11 +315,12 @@ fn a_member_keeps_the_rest_of_a_batch_with_its_reads_whichever_news_comes_first(
     (0..5).for_each(|n| push_pair(&mut writes, &["DEL", "k"], &n.to_string()));
     let first = 7 << 32;
     send(&mut writes, first, 1);
-    let counts =
-        |sent: Option<Forwarded>| sent.map(|it| (it.batch.writes(), it.batch.waiters.len()));
+    let counts = |sent: Option<ForwardedBatch>| {
+        sent.map(|it| (it.batch.writes(), it.batch.reply_handles.len()))
+    };
     // The refusal of the last two overtakes the entries with the first three.
     assert_eq!(
-        counts(writes.in_flight.reclaim(Evidence::Refused { number: first + 3 }).forwarded.pop()),
+        counts(writes.in_flight.reclaim(LossProof::Refused { number: first + 3 }).forwarded.pop()),
         Some((2, 4))
     );
     assert_eq!(counts(writes.in_flight.take_applied(first, 1, Mono::default())), Some((1, 2)));
