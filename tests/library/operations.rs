@@ -136,11 +136,11 @@ fn a_node_requires_tls_and_keeps_an_audit_log() -> Outcome {
     renewal.now();
     on_a_thread(move || async move {
         use quorate_embed::env::Net as _;
-        use quorate_embed::tls::{Connector, Secured};
+        use quorate_embed::tls::{Connector, TlsDialer};
         use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
         let connector = Connector::new(Some(&file("authority.pem")), Some(&pair("client")))?;
-        let net = Secured::new(quorate::env::real::env().net, connector.named("localhost"));
+        let net = TlsDialer::new(quorate::env::real::env().net, connector.named("localhost"));
         let mut stream = net.connect(&addr).await?;
         stream.write_all(b"SET audited 1\r\n").await?;
         stream.flush().await?;

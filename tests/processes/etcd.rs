@@ -22,7 +22,7 @@ use quorate_etcd::messages::{
     WatchRequest, WatchResponse,
 };
 use quorate_etcd::{ALPN, Client, Method, Receiver, Sender, Status};
-use quorate_tls::{Connector, Secured};
+use quorate_tls::{Connector, TlsDialer};
 
 use crate::patience::LONG;
 
@@ -37,7 +37,7 @@ async fn connect(addr: &str) -> Client {
 }
 
 async fn connect_with_tls(connector: Connector, addr: &str) -> Client {
-    connect_through(&Secured::new(Arc::clone(&env().net), connector.asking_for(ALPN)), addr).await
+    connect_through(&TlsDialer::new(Arc::clone(&env().net), connector.asking_for(ALPN)), addr).await
 }
 
 async fn connect_through(net: &dyn Net, addr: &str) -> Client {

@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 use quorate::Env;
 use quorate_env::Stream;
 use quorate_env::real::{Executor, env};
-use quorate_tls::{Connector, Secured};
+use quorate_tls::{Connector, TlsDialer};
 use rustix::process::Signal;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::sync::mpsc;
@@ -118,7 +118,7 @@ fn a_certificate_logs_its_user_in_over_both_protocols() {
 pub(crate) fn secured() -> Env {
     let env = env();
     let connector = Connector::new(Some(Path::new(&file("authority.pem"))), None).unwrap();
-    let net = Arc::new(Secured::new(Arc::clone(&env.net), connector));
+    let net = Arc::new(TlsDialer::new(Arc::clone(&env.net), connector));
     Env { net, ..env }
 }
 

@@ -29,12 +29,12 @@ use crate::commands::status::View;
 use crate::failure::Failure;
 use crate::flags::DEMO;
 use crate::settings::layers::{Layer, Layers};
-use crate::stop::{self, Stop};
-use drill::{Drill, SharedDrill};
+use crate::stop::{self, Shutdown};
+use drill::{DemoState, SharedDemo};
 use nodes::Nodes;
 use plan::Plan;
 use quorate_client::report::Report;
-use watch::Watch;
+use watch::ClusterState;
 
 /// How long all nodes may need to become voters. The first start takes longer, because it allocates
 /// files.
@@ -60,7 +60,7 @@ pub(crate) fn run(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
     executor.run(play(plan, &stop, out))
 }
 
-async fn play(plan: Plan, stop: &Stop, out: &mut dyn Write) -> Result<(), Failure> {
+async fn play(plan: Plan, stop: &Shutdown, out: &mut dyn Write) -> Result<(), Failure> {
     let env = quorate::env::real::env();
     let listener = plan.listen_for_drill(&env)?;
     let verb = if plan.resumes() { "Resuming" } else { "Starting" };
@@ -70,7 +70,7 @@ async fn play(plan: Plan, stop: &Stop, out: &mut dyn Write) -> Result<(), Failur
     let outcome = match wait_until_ready(&env, &plan, &mut nodes, stop, out).await {
         Ok(Some(report)) => {
             let invitation = invitation(&plan, &nodes, &report, &listener.local_addr());
-            let drill = Rc::new(RefCell::new(Drill::new(plan, nodes)));
+            let drill = Rc::new(RefCell::new(DemoState::new(plan, nodes)));
             env.tasks.spawn(Box::pin(page::serve(env.clone(), listener, Rc::clone(&drill))));
             drill::start(&env, &drill);
             writer::start(&env, &drill);
@@ -90,9 +90,9 @@ async fn play(plan: Plan, stop: &Stop, out: &mut dyn Write) -> Result<(), Failur
 
 async fn show(
     env: &Env,
-    drill: &SharedDrill,
+    drill: &SharedDemo,
     (report, invitation): (&Report, &str),
-    stop: &Stop,
+    stop: &Shutdown,
     out: &mut dyn Write,
 ) -> Result<(), Failure> {
     writeln!(out)?;
@@ -101,7 +101,7 @@ async fn show(
     }
     writeln!(out)?;
     writeln!(out, "{invitation}")?;
-    let mut watch = Watch::new(report);
+    let mut watch = ClusterState::new(report);
     while !stop.is_asked() {
         for line in watch.look(env, drill).await {
             writeln!(out, "{line}")?;
@@ -117,7 +117,7 @@ async fn wait_until_ready(
     env: &Env,
     plan: &Plan,
     nodes: &mut Nodes,
-    stop: &Stop,
+    stop: &Shutdown,
     out: &mut dyn Write,
 ) -> Result<Option<Report>, Failure> {
     let deadline = Instant::now() + START_TIME;

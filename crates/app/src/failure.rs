@@ -4,7 +4,7 @@ use std::fmt;
 
 use quorate_api::acl::MissingPermission;
 use quorate_api::versioned::Refusal;
-use quorate_client::halt::Halt;
+use quorate_client::halt::StepError;
 use quorate_client::http::RequestError;
 use quorate_client::{advice, shown};
 
@@ -87,8 +87,8 @@ impl From<Refusal> for Failure {
     }
 }
 
-impl From<Halt> for Failure {
-    fn from(halt: Halt) -> Self {
+impl From<StepError> for Failure {
+    fn from(halt: StepError) -> Self {
         Self::Other(halt.to_string())
     }
 }

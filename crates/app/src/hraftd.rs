@@ -11,7 +11,7 @@ use quorate::{Env, Server};
 
 use crate::USAGE_CODE;
 use crate::failure::Failure;
-use crate::serve::{self, Harness};
+use crate::serve::{self, NodeHooks};
 use crate::settings::layers::{Layer, Layers, Source};
 use crate::settings::{BIND, PEERS_AT_HTTP};
 
@@ -173,7 +173,7 @@ impl Arguments {
     }
 }
 
-impl Harness for Arguments {
+impl NodeHooks for Arguments {
     fn attach(&self, _: &Env, _: &Server) {
         if self.get("inmem").is_some_and(|value| value != "false") {
             tracing::warn!("-inmem is ignored, because a node always stores writes on disk");

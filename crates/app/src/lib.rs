@@ -67,7 +67,7 @@ fn run_command(args: Vec<std::ffi::OsString>, version: &'static str) -> ExitCode
         private::make_new_files_private();
     }
     let for_programs = output::is_for_programs(table, &invocation.flags);
-    let advice = output::advice::Advice::of(table, &invocation.flags);
+    let advice = output::advice::ConnectionFlags::of(table, &invocation.flags);
     let mut out = output::TrackedStdout::new(std::io::stdout().lock());
     let outcome = match table.name {
         "serve" if is_demo_node => demo::child::run(invocation.flags, version, &mut out),

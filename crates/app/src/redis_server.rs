@@ -39,7 +39,7 @@ use self::known_files::{KnownFiles, StartPlan};
 use self::translation::RedisConfig;
 use crate::failure::Failure;
 use crate::flags::foreign::PROTECTED_MODE_VARIABLE;
-use crate::serve::{self, Harness, allocator, logging};
+use crate::serve::{self, NodeHooks, allocator, logging};
 use crate::settings::{REQUIREPASS, Settings};
 use crate::{USAGE_CODE, private};
 
@@ -156,7 +156,7 @@ struct RedisNode<'a> {
     has_last_save_failed: Cell<bool>,
 }
 
-impl Harness for RedisNode<'_> {
+impl NodeHooks for RedisNode<'_> {
     fn configure(&self, env: &Env, server: &Server) -> Result<(), String> {
         self.known.write(&self.config.files.data_dir())?;
         let users = self.config.users.update(&self.config.files.data_dir())?;

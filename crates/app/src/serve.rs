@@ -25,11 +25,11 @@ use quorate::tls::{MemberFiles, Renewal, Tls};
 use quorate::{AuditLog, End, Env, ServeError, Server};
 use quorate_api::Api;
 use quorate_api::versioned::first;
-use quorate_backup::{Plan, Schedules};
+use quorate_backup::{Plan, ScheduleRunner};
 use quorate_client::progress;
 use tokio::sync::mpsc;
 
-use self::keeper::{Keeper, Running, Sources};
+use self::keeper::{RunningNode, SettingsTask, Sources};
 use crate::commands::inspect;
 use crate::failure::Failure;
 use crate::flags::{FOR_TOOLS, SERVE};
@@ -37,7 +37,7 @@ use crate::settings::cluster_wide::ClusterWide;
 use crate::settings::layers::{Layer, Layers};
 use crate::settings::stored::Stored;
 use crate::settings::{REQUIREPASS, Settings, file, path};
-use crate::stop::Stop;
+use crate::stop::Shutdown;
 use crate::{private, stop};
 
 /// How often the shard replicas are polled to see whether they have loaded their data.
@@ -45,7 +45,7 @@ const LOADING_PAUSE: Duration = Duration::from_millis(50);
 
 /// The additions that the demo, `redis-server` and `hraftd` make to a node. `serve` has none,
 /// whatever its settings say.
-pub(crate) trait Harness {
+pub(crate) trait NodeHooks {
     /// The environment in which the node runs, made from the real one.
     fn surround(&self, env: Env) -> Env {
         env
@@ -80,7 +80,7 @@ pub(crate) fn run(flags: Layer, version: &'static str, out: &mut dyn Write) -> R
 /// # Errors
 /// Fails in the same cases as `run`.
 pub(crate) fn run_in(
-    harness: Option<&dyn Harness>,
+    hooks: Option<&dyn NodeHooks>,
     flags: Layer,
     version: &'static str,
     out: &mut dyn Write,
@@ -108,7 +108,7 @@ pub(crate) fn run_in(
     allocator::tune();
     // Order matters: `tune` may execute the binary again, which would repeat the line. The demo
     // prints one notice for all of its nodes.
-    if cfg!(debug_assertions) && harness.is_none() {
+    if cfg!(debug_assertions) && hooks.is_none() {
         tracing::warn!(
             "this is a development build; for an optimized build, run `cargo build --release`"
         );
@@ -139,7 +139,7 @@ pub(crate) fn run_in(
     let stop = stop::on_signals(stop_on_eof, Some(reload));
     let stop = stop.map_err(|error| told(&format!("can't listen for signals: {error}")))?;
     let live = (Sources { flags, base, stored, on_disk, cluster_wide, hangups }, refilter, backups);
-    let served = quorate_env::real::run(serve(server, (tls, members), audit, live, stop, harness));
+    let served = quorate_env::real::run(serve(server, (tls, members), audit, live, stop, hooks));
     served.map_err(|error| told(&format!("can't start the runtime: {error}")))?
 }
 
@@ -187,15 +187,15 @@ async fn serve(
     mut config: quorate::ServerConfig,
     (tls, members): (Option<Tls>, Option<(MemberFiles, Renewal)>),
     audit: Option<AuditLog>,
-    (sources, refilter, plan): (Sources, logging::Refilter, Option<Plan>),
-    stop: Stop,
-    harness: Option<&dyn Harness>,
+    (sources, refilter, plan): (Sources, logging::SetFilterFn, Option<Plan>),
+    stop: Shutdown,
+    hooks: Option<&dyn NodeHooks>,
 ) -> Result<(), Failure> {
     let (id, dir) = (config.node.id.clone(), path::in_full(&config.node.data_dir));
     let version = config.node.version;
     let mut env = quorate::env::real::env();
-    if let Some(harness) = harness {
-        env = harness.surround(env);
+    if let Some(hooks) = hooks {
+        env = hooks.surround(env);
     }
     let unusable = |error| ended(&dir, &format!("TLS: {error}"), Failure::Settings);
     if let Some((files, renewal)) = members {
@@ -229,25 +229,25 @@ async fn serve(
         server.addrs().join(", ")
     );
     password.into_iter().for_each(|password| password_change::apply(&env, &server, &dir, password));
-    let mut backups = Schedules::new(
+    let mut backups = ScheduleRunner::new(
         (server.handle(), server.node().archive_errands()),
         dir.clone(),
         on_data_volume,
     );
     let scheduled = backups.follow(plan);
     scheduled.map_err(|error| told(&format!("can't start the thread for backups: {error}")))?;
-    let configured = harness.map_or(Ok(()), |harness| harness.configure(&env, &server));
+    let configured = hooks.map_or(Ok(()), |hooks| hooks.configure(&env, &server));
     configured.map_err(|why| ended(&dir, &why, Failure::Settings))?;
-    let running = Running::new(&env, &server, refilter, backups);
-    let keeper = Keeper::start(sources, running, dir.clone(), audit);
-    if let Some(harness) = harness {
-        harness.attach(&env, &server);
+    let running = RunningNode::new(&env, &server, refilter, backups);
+    let keeper = SettingsTask::start(sources, running, dir.clone(), audit);
+    if let Some(hooks) = hooks {
+        hooks.attach(&env, &server);
     }
     env.tasks.spawn(Box::pin(tell_when_loaded(env.clone(), server.api())));
     if progress::is_shown() {
         env.tasks.spawn(Box::pin(joining::show(env.clone(), server.api())));
     }
-    match first(run_until(&server, stop, harness), keeper).await {
+    match first(run_until(&server, stop, hooks), keeper).await {
         End::ShutDown => {
             drop(server);
             tracing::info!("shut down");
@@ -268,17 +268,17 @@ async fn tell_when_loaded(env: Env, api: Rc<dyn Api>) {
     notify::tell(notify::State::Ready);
 }
 
-async fn run_until(server: &Server, mut stop: Stop, harness: Option<&dyn Harness>) -> End {
+async fn run_until(server: &Server, mut stop: Shutdown, hooks: Option<&dyn NodeHooks>) -> End {
     let mut is_closed = false;
     let asked = async {
         first(stop.asked(), server.front_ends().0.shutdown_requested()).await;
         notify::tell(notify::State::Stopping);
-        if let Some(harness) = harness {
-            harness.before_shutdown(server).await;
+        if let Some(hooks) = hooks {
+            hooks.before_shutdown(server).await;
         }
         // No node remains to take over leadership or acknowledge a write, so a leader must not
         // wait.
-        if harness.is_some_and(Harness::stops_all) {
+        if hooks.is_some_and(NodeHooks::stops_all) {
             server.node().close();
             is_closed = true;
         }

@@ -23,7 +23,7 @@ use quorate::address::{self, Address};
 use quorate::guard::rules::{
     CACHE_BYTES_MIN, Conflict, INITIAL_MEMBERS, SEGMENT_BYTES, SNAPSHOT_LOG_BYTES, TICK,
 };
-use quorate::guard::{Guards, check_name};
+use quorate::guard::{AuthConfig, check_name};
 use quorate::tls::{MemberFiles, Tls};
 use quorate::{AuditLog, JoinMode, Pace, Secret, ServerConfig};
 use quorate_api::duration::{self, MILLISECOND, SECOND};
@@ -102,13 +102,13 @@ impl Settings {
         server.node.unlock = layers.is_on("unlock")?;
         let cluster_secret = layers.parse("cluster-secret-file", secret::cluster_secret)?;
         let tls = tls::of_node(layers)?;
-        let guards = Guards {
+        let auth_config = AuthConfig {
             password: server.password.is_some()
                 || tls.as_ref().is_some_and(Tls::demands_certificates),
             cluster_secret: cluster_secret.is_some(),
             insecure: layers.is_on("insecure")?,
         };
-        let addresses = Addresses::check(layers, guards)?;
+        let addresses = Addresses::check(layers, auth_config)?;
         server.listeners = addresses.listeners;
         server.http_hosts = addresses.http_hosts;
         server.node.client_addr = addresses.client_addr;

@@ -20,11 +20,11 @@ const ECHO: Duration = Duration::from_millis(500);
 
 /// A handle that reports whether a shutdown has been requested.
 #[derive(Clone, Debug)]
-pub(crate) struct Stop {
+pub(crate) struct Shutdown {
     asked: watch::Receiver<bool>,
 }
 
-impl Stop {
+impl Shutdown {
     /// Waits until the process must stop.
     pub(crate) async fn asked(&mut self) {
         // The sender lives as long as the process.
@@ -38,13 +38,13 @@ impl Stop {
 }
 
 /// The action for SIGHUP. Without one, SIGHUP ends the process, as usual.
-pub(crate) type Reload = Box<dyn Fn() + Send>;
+pub(crate) type ReloadFn = Box<dyn Fn() + Send>;
 
 /// The signals for a shutdown and for reading the settings again.
 struct Signals {
     terminate: Signal,
     interrupt: Signal,
-    reload: Option<(Signal, Reload)>,
+    reload: Option<(Signal, ReloadFn)>,
 }
 
 impl Signals {
@@ -69,7 +69,7 @@ impl Signals {
 ///
 /// # Errors
 /// The system can't provide a thread or a handler.
-pub(crate) fn on_signals(with_eof: bool, reload: Option<Reload>) -> io::Result<Stop> {
+pub(crate) fn on_signals(with_eof: bool, reload: Option<ReloadFn>) -> io::Result<Shutdown> {
     let (sender, asked) = watch::channel(false);
     let runtime = Builder::new_current_thread().enable_all().build()?;
     let signals = {
@@ -92,7 +92,7 @@ pub(crate) fn on_signals(with_eof: bool, reload: Option<Reload>) -> io::Result<S
         })?;
     }
     spawn("signals", move || listen(&runtime, signals, &sender))?;
-    Ok(Stop { asked })
+    Ok(Shutdown { asked })
 }
 
 /// Runs `clean_up` when a signal arrives. If `clean_up` returns true, the process exits

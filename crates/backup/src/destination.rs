@@ -6,7 +6,7 @@ use std::io::{self, Read, Write};
 use std::path::Path;
 
 use quorate_api::backup::Schedule;
-use quorate_offline::backup::{self, BackupError, Census, KeyCounts, START_BYTES};
+use quorate_offline::backup::{self, BackupCounts, BackupError, KeyCounts, START_BYTES};
 
 use crate::encryption::stored_bytes_max;
 
@@ -172,6 +172,9 @@ pub(crate) fn check_key(destination: &dyn Destination, cluster: &str) -> io::Res
 
 /// Counts the keys of each database and namespace in a backup. It stops reading once it has found
 /// the counts, which are normally within the first megabytes.
-pub(crate) fn census(destination: &dyn Destination, file: &File) -> Result<Census, BackupError> {
+pub(crate) fn census(
+    destination: &dyn Destination,
+    file: &File,
+) -> Result<BackupCounts, BackupError> {
     backup::census(&mut *destination.open(file)?)
 }

@@ -47,11 +47,11 @@ impl Keys {
     ///
     /// # Errors
     /// Writing the header to `output` failed.
-    pub fn encrypt<W: Write>(&self, output: W) -> io::Result<Encrypting<W>> {
-        let output = Counted { output, bytes: 0 };
-        let Some(key) = self.encrypting() else { return Ok(Encrypting(Output::Plain(output))) };
+    pub fn encrypt<W: Write>(&self, output: W) -> io::Result<EncryptWriter<W>> {
+        let output = CountingWriter { output, bytes: 0 };
+        let Some(key) = self.encrypting() else { return Ok(EncryptWriter(Output::Plain(output))) };
         let encryptor = Encryptor::with_recipients(iter::once(key)).map_err(io::Error::other)?;
-        Ok(Encrypting(Output::Age(encryptor.wrap_output(output)?)))
+        Ok(EncryptWriter(Output::Age(encryptor.wrap_output(output)?)))
     }
 
     /// Returns a reader of the decrypted content of `input`. Every byte that it returns is
@@ -71,25 +71,26 @@ impl Keys {
             _ => io::Error::other(not_authentic("header")),
         };
         Decryptor::new_buffered(start.as_slice()).map_err(refused)?;
-        let decryptor = Decryptor::new(Stored(Cursor::new(start).chain(input))).map_err(refused)?;
+        let decryptor =
+            Decryptor::new(ErrorTagger(Cursor::new(start).chain(input))).map_err(refused)?;
         let content = decryptor.decrypt(iter::once(self as _)).map_err(refused)?;
-        Ok(Box::new(Decrypting(content)))
+        Ok(Box::new(DecryptReader(content)))
     }
 }
 
 /// Tags the I/O errors of the stored file as they pass through the age library. They must not be
 /// mistaken for damage, or a server outage would make a backup count as corrupt.
-struct Stored<R>(R);
+struct ErrorTagger<R>(R);
 
-impl<R: Read> Read for Stored<R> {
+impl<R: Read> Read for ErrorTagger<R> {
     fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
         self.0.read(into).map_err(|error| io::Error::new(error.kind(), BackupError::Io(error)))
     }
 }
 
-struct Decrypting<R>(StreamReader<Stored<R>>);
+struct DecryptReader<R>(StreamReader<ErrorTagger<R>>);
 
-impl<R: Read> Read for Decrypting<R> {
+impl<R: Read> Read for DecryptReader<R> {
     fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
         self.0.read(into).map_err(|error| match error.downcast() {
             Ok(BackupError::Io(error)) => error,
@@ -98,12 +99,12 @@ impl<R: Read> Read for Decrypting<R> {
     }
 }
 
-struct Counted<W> {
+struct CountingWriter<W> {
     output: W,
     bytes: u64,
 }
 
-impl<W: Write> Write for Counted<W> {
+impl<W: Write> Write for CountingWriter<W> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         self.output.write(bytes).inspect(|written| self.bytes += *written as u64)
     }
@@ -114,27 +115,27 @@ impl<W: Write> Write for Counted<W> {
 }
 
 enum Output<W> {
-    Plain(Counted<W>),
-    Age(StreamWriter<Counted<W>>),
+    Plain(CountingWriter<W>),
+    Age(StreamWriter<CountingWriter<W>>),
 }
 
-/// A writer that encrypts a file. Without [`Encrypting::end`], readers reject the file as
+/// A writer that encrypts a file. Without [`EncryptWriter::end`], readers reject the file as
 /// truncated.
-pub struct Encrypting<W>(Output<W>);
+pub struct EncryptWriter<W>(Output<W>);
 
-impl<W> fmt::Debug for Encrypting<W> {
+impl<W> fmt::Debug for EncryptWriter<W> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Encrypting")
+        f.write_str("EncryptWriter")
     }
 }
 
-impl<W: Write> Encrypting<W> {
+impl<W: Write> EncryptWriter<W> {
     /// Writes the last chunk. Returns the output, and the number of bytes written to it.
     ///
     /// # Errors
     /// The output failed.
     pub fn end(self) -> io::Result<(W, u64)> {
-        let Counted { output, bytes } = match self.0 {
+        let CountingWriter { output, bytes } = match self.0 {
             Output::Plain(output) => output,
             Output::Age(writer) => writer.finish()?,
         };
@@ -149,7 +150,7 @@ impl<W: Write> Encrypting<W> {
     }
 }
 
-impl<W: Write> Write for Encrypting<W> {
+impl<W: Write> Write for EncryptWriter<W> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         self.writer().write(bytes)
     }
@@ -159,7 +160,7 @@ impl<W: Write> Write for Encrypting<W> {
     }
 }
 
-impl Upload for Encrypting<Box<dyn Upload + '_>> {
+impl Upload for EncryptWriter<Box<dyn Upload + '_>> {
     fn finish(self: Box<Self>) -> io::Result<u64> {
         self.end()?.0.finish()
     }
@@ -168,25 +169,25 @@ impl Upload for Encrypting<Box<dyn Upload + '_>> {
 /// A destination whose files are encrypted and decrypted with [`Keys`]. Even without keys, it
 /// distinguishes an encrypted file from a damaged one.
 #[derive(Debug)]
-pub struct Encrypted {
+pub struct EncryptedDestination {
     stored: Box<dyn Destination>,
     keys: Keys,
 }
 
-impl Encrypted {
+impl EncryptedDestination {
     /// Wraps the destination `stored`.
     pub fn new(stored: Box<dyn Destination>, keys: Keys) -> Self {
         Self { stored, keys }
     }
 }
 
-impl fmt::Display for Encrypted {
+impl fmt::Display for EncryptedDestination {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         fmt::Display::fmt(&self.stored, f)
     }
 }
 
-impl Destination for Encrypted {
+impl Destination for EncryptedDestination {
     fn is_directory(&self) -> bool {
         self.stored.is_directory()
     }

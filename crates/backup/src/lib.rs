@@ -16,8 +16,8 @@ mod schedule;
 
 pub use destination::{Destination, File, Upload, has_encrypted_backups, key_counts};
 pub use directory::Directory;
-pub use encryption::{Encrypted, Encrypting, Keys};
+pub use encryption::{EncryptWriter, EncryptedDestination, Keys};
 pub use name::{Name, all_backups_among, backups_among};
 pub use retention::Retention;
 pub use schedule::second_writer::check as check_single_writer;
-pub use schedule::{Plan, Schedules};
+pub use schedule::{Plan, ScheduleRunner};

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use quorate_offline::backup::BackupError;
 
-use self::periods::Counter;
+use self::periods::KeyCounter;
 use crate::destination::{Destination, File, census};
 use crate::encryption::HEADER_BYTES_MAX;
 use crate::name::{Name, backups_among};
@@ -140,7 +140,7 @@ impl Retention {
         self,
         backups: &[(Name, File)],
         now_ms: u64,
-        count: Counter<'_>,
+        count: KeyCounter<'_>,
     ) -> (Vec<File>, io::Result<()>) {
         let is_young = |(name, _): &&(Name, File)| self.is_young(name, now_ms);
         let recent = backups.iter().filter(|(name, _)| self.is_recent(name, now_ms)).count();
@@ -159,7 +159,7 @@ const OPENED_MAX: usize = 100;
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{Directory, Encrypted, Keys};
+    use crate::{Directory, EncryptedDestination, Keys};
 
     fn name(cluster: &str, second: u64) -> String {
         Name { at_ms: second * 1000, index: 1, cluster: cluster.to_owned(), shards: 0 }.to_string()
@@ -208,7 +208,7 @@ mod tests {
     #[test]
     fn files_that_the_key_rejects_displace_no_backup_and_expire_normally() {
         let dir = tempfile::tempdir().unwrap();
-        let with = |keys| Encrypted::new(Box::new(Directory::new(dir.path())), keys);
+        let with = |keys| EncryptedDestination::new(Box::new(Directory::new(dir.path())), keys);
         let fresh = || Keys::parse(&Keys::generate()).unwrap();
         let [own, other, plain] = [fresh(), fresh(), Keys::default()].map(with);
         for (place, second) in [&plain, &other, &own, &plain, &other, &own].into_iter().zip(1..) {

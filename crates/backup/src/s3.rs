@@ -17,8 +17,8 @@ use rusty_s3::Method;
 use self::client::{Client, has_size};
 pub use self::credentials::RoleSource;
 use self::exchange::{Request, text_of};
-pub use self::options::{Options, Variables};
-pub use self::settings::{Encryption, Location, Settings, Style, endpoint, region};
+pub use self::options::{EnvLookup, Options};
+pub use self::settings::{AddressingStyle, Encryption, Location, Settings, endpoint, region};
 use self::transfer::{Download, Multipart, ObjectUpload};
 use crate::destination::{Destination, File, Upload, first_after};
 

@@ -31,7 +31,7 @@ use quorate_api::backup::{BackupStatus, Failure, History, Schedule, ShardHistory
 use quorate_api::status::Role;
 use quorate_api::{CommandId, Handle, Status, command};
 
-use self::record::Record;
+use self::record::HistoryClient;
 use self::work::{Progress, RestorableRange};
 use crate::archive::{Uploader, contents_of};
 use crate::{Destination, File, Name, Retention};
@@ -81,7 +81,7 @@ impl Plan {
 
 /// Runs scheduled backups according to a plan, which may change, until the node stops.
 #[derive(Debug)]
-pub struct Schedules {
+pub struct ScheduleRunner {
     node: Handle,
     volume: DataVolume,
     /// Sends new plans to the scheduler thread, which starts with the first plan.
@@ -89,7 +89,7 @@ pub struct Schedules {
     uploader: Uploader,
 }
 
-impl Schedules {
+impl ScheduleRunner {
     /// Creates a scheduler without a plan. It keeps `on_data_volume` true while the destination is
     /// on the same volume as `data_dir`. `errands` receives the node's archive requests.
     pub fn new(
@@ -115,7 +115,7 @@ impl Schedules {
         let Some(plan) = plan else { return Ok(()) };
         let scheduler = Scheduler {
             plan,
-            record: Record::new(self.node.clone())?,
+            record: HistoryClient::new(self.node.clone())?,
             volume: self.volume.clone(),
             worker: None,
             pruned_for: None,
@@ -149,7 +149,7 @@ impl DataVolume {
 
 struct Scheduler {
     plan: Plan,
-    record: Record,
+    record: HistoryClient,
     volume: DataVolume,
     /// The most recent worker thread. While it is still running, this member starts no other work.
     worker: Option<JoinHandle<()>>,
@@ -169,7 +169,7 @@ struct Scheduler {
 
 /// Whether work may continue only while this member holds the claim in the backup record.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Claim {
+enum ClaimPolicy {
     Maker,
     AnyMember,
 }
@@ -273,7 +273,7 @@ impl Scheduler {
         }
         let (plan, history, node) = (self.plan.clone(), history.clone(), status.node);
         let publish = move |_: &Progress| work::publish_retention(&plan, &history, node);
-        if let Err(reason) = self.supervise(Claim::AnyMember, Progress::default(), publish) {
+        if let Err(reason) = self.supervise(ClaimPolicy::AnyMember, Progress::default(), publish) {
             tracing::warn!("can't record this member's backup retention: {reason}");
         }
         self.published_at = Some(Instant::now());
@@ -297,7 +297,7 @@ impl Scheduler {
             let lacks = move |_: &Progress| work::lacks(&*destination, &wanted);
             // A failing destination is reported by the next upload.
             let is_missing =
-                self.supervise(Claim::AnyMember, Progress::default(), lacks) == Ok(true);
+                self.supervise(ClaimPolicy::AnyMember, Progress::default(), lacks) == Ok(true);
             (self.missed, self.looked_at) = (is_missing.then(|| last.clone()), Instant::now());
         }
     }
@@ -309,7 +309,7 @@ impl Scheduler {
         let (plan, history) = (self.plan.clone(), before.clone());
         let others = other_members(status);
         let prepare = move |it: &Progress| work::prepare(&plan, &history, &others, at_ms, it);
-        let found = self.supervise(Claim::Maker, Progress::default(), prepare);
+        let found = self.supervise(ClaimPolicy::Maker, Progress::default(), prepare);
         let lacks_last = found.as_ref().is_ok_and(|found| found.lacks_last);
         let vanished = self.visible_last(status, before).filter(|_| lacks_last);
         let outcome = found.and_then(|it| it.adopted.map_or_else(|| self.make(status, at_ms), Ok));
@@ -368,7 +368,7 @@ impl Scheduler {
         let destination = Arc::clone(&self.plan.destination);
         let (before, own) = (before.clone(), own.clone());
         let find = move |_: &Progress| second_writer::find(&*destination, &before, Some(&own));
-        self.supervise(Claim::Maker, Progress::default(), find)
+        self.supervise(ClaimPolicy::Maker, Progress::default(), find)
     }
 
     /// Suspends retention if [`Self::find_foreign`] has found a backup. After an error, nothing may
@@ -382,7 +382,7 @@ impl Scheduler {
         tracing::warn!("{name} has this cluster's ID, but this cluster did not create it");
         let (destination, cluster) = (Arc::clone(&self.plan.destination), cluster.to_owned());
         let mark = move |_: &Progress| second_writer::mark(&*destination, &cluster, &name);
-        let outcome = self.supervise(Claim::AnyMember, Progress::default(), mark);
+        let outcome = self.supervise(ClaimPolicy::AnyMember, Progress::default(), mark);
         outcome.map_err(|reason| old_files_stay(&reason))
     }
 
@@ -399,7 +399,7 @@ impl Scheduler {
             let read =
                 move |_: &Progress| contents_of(&*destination, &file).map_err(io::Error::other);
             let mut known = before.shards.iter().copied().filter(|_| restorable.is_some());
-            for part in self.supervise(Claim::Maker, Progress::default(), read)?.shards {
+            for part in self.supervise(ClaimPolicy::Maker, Progress::default(), read)?.shards {
                 shards.push(ShardHistory {
                     last: part.state.index,
                     ..known.next().unwrap_or_default()
@@ -416,7 +416,7 @@ impl Scheduler {
         let destination = Arc::clone(&self.plan.destination);
         let expected_bytes = status.engine_payload_bytes;
         let store = move |it: &Progress| work::store(&*destination, &name, expected_bytes, it);
-        let (name, file) = self.supervise(Claim::Maker, Progress::of(backup), store)?;
+        let (name, file) = self.supervise(ClaimPolicy::Maker, Progress::of(backup), store)?;
         let success = Success {
             at_ms,
             index: name.index,
@@ -429,7 +429,9 @@ impl Scheduler {
         // successor adopts only a file that the record names.
         self.record.confirm(&success)?;
         let (destination, to) = (Arc::clone(&self.plan.destination), name.to_string());
-        self.supervise(Claim::Maker, Progress::default(), move |_| destination.rename(&file, &to))?;
+        self.supervise(ClaimPolicy::Maker, Progress::default(), move |_| {
+            destination.rename(&file, &to)
+        })?;
         Ok(success)
     }
 
@@ -458,7 +460,7 @@ impl Scheduler {
             volume.compare(&*plan.destination);
             work::prune(&plan, &history, &others, at_ms, it)
         };
-        let outcome = self.supervise(Claim::AnyMember, Progress::default(), prune);
+        let outcome = self.supervise(ClaimPolicy::AnyMember, Progress::default(), prune);
         outcome.map_err(|reason| old_files_stay(&reason))
     }
 
@@ -475,7 +477,7 @@ impl Scheduler {
         let (plan, cluster) = (self.plan.clone(), cluster.to_owned());
         let work =
             move |it: &Progress| work::keep_up_archive(&plan, &cluster, known, &archived, it);
-        let outcome = self.supervise(Claim::AnyMember, Progress::default(), work);
+        let outcome = self.supervise(ClaimPolicy::AnyMember, Progress::default(), work);
         let outcome = outcome.and_then(|(reached, others)| {
             self.record.note(&|history| reached.note_in(history));
             others.map_err(|error| error.to_string())
@@ -488,7 +490,7 @@ impl Scheduler {
     /// Runs `work` on a worker thread, and waits until it ends or must be abandoned.
     fn supervise<T: Send + 'static>(
         &mut self,
-        role: Claim,
+        role: ClaimPolicy,
         progress: Progress,
         work: impl FnOnce(&Progress) -> io::Result<T> + Send + 'static,
     ) -> Result<T, String> {
@@ -510,7 +512,7 @@ impl Scheduler {
                 let seconds = STALLED_AFTER.as_secs();
                 break format!("{} has not responded for {seconds} s", self.plan.destination);
             }
-            if role == Claim::Maker {
+            if role == ClaimPolicy::Maker {
                 match self.record.renew_after(RENEWED_EVERY) {
                     Ok(status) if progress.is_reading() && blocks_writes(&status) => {
                         break BLOCKS_WRITES.to_owned();

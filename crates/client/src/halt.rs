@@ -9,7 +9,7 @@ const REFUSES: &str = "refuses";
 
 /// An error, classified by whether and how the step can be retried.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Halt {
+pub enum StepError {
     /// A connection broke, or a server is temporarily unavailable. A retry may succeed.
     Broken(String),
     /// One value or command is unsupported. `--check` continues with the next.
@@ -23,9 +23,9 @@ pub enum Halt {
 }
 
 /// The result of a step.
-pub type Outcome<T> = Result<T, Halt>;
+pub type Outcome<T> = Result<T, StepError>;
 
-impl fmt::Display for Halt {
+impl fmt::Display for StepError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Broken(text) | Self::Unfit(text) | Self::Failed(text) | Self::Spoiled(text) => {
@@ -36,7 +36,7 @@ impl fmt::Display for Halt {
     }
 }
 
-impl Halt {
+impl StepError {
     /// Returns true if a retry may succeed.
     pub fn is_broken(&self) -> bool {
         matches!(self, Self::Broken(_))

@@ -13,7 +13,7 @@ use serde_json::Value;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 pub use self::cluster::Cluster;
-pub use self::operation::{Done, Operation, RequestError, Response};
+pub use self::operation::{EmptyResponse, Operation, RequestError, Response};
 use crate::{Attempt, Login, Nodes, advice};
 
 /// The default request timeout. A membership change needs a committed entry, and may wait for an
@@ -36,14 +36,14 @@ pub struct Server {
 
 /// An HTTP response from a node.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Answer {
+pub struct HttpResponse {
     /// The status code.
     pub status: u16,
     /// The body: null if there is none, a string if it is text.
     pub body: Value,
 }
 
-impl Answer {
+impl HttpResponse {
     /// Returns the body of a successful response.
     ///
     /// # Errors
@@ -99,7 +99,7 @@ impl Server {
     /// # Errors
     /// The node did not respond, or responded with an error. The error text contains the reason.
     pub async fn ask(&self, env: &Env, line: &str, body: &Value) -> Result<Value, String> {
-        let response = self.call(env, &Operation::<Done>::new(line, body.clone())).await;
+        let response = self.call(env, &Operation::<EmptyResponse>::new(line, body.clone())).await;
         response.map(|response| response.json).map_err(|error| error.to_string())
     }
 
@@ -107,7 +107,12 @@ impl Server {
     ///
     /// # Errors
     /// The node did not respond. The error text contains the reason.
-    pub async fn exchange(&self, env: &Env, line: &str, body: &Value) -> Result<Answer, String> {
+    pub async fn exchange(
+        &self,
+        env: &Env,
+        line: &str,
+        body: &Value,
+    ) -> Result<HttpResponse, String> {
         let stream = self.send(env, &format!("{line} HTTP/1.1"), body).await?;
         let mut bytes = Vec::new();
         let mut limited = stream.take(ANSWER_BYTES_MAX as u64);
@@ -152,7 +157,7 @@ impl Server {
 ///
 /// # Errors
 /// The bytes are empty or not HTTP. The error text contains the reason.
-pub fn read(bytes: &[u8]) -> Result<Answer, String> {
+pub fn read(bytes: &[u8]) -> Result<HttpResponse, String> {
     if bytes.is_empty() {
         return Err("the server closed the connection without sending an HTTP response".to_owned());
     }
@@ -163,7 +168,7 @@ pub fn read(bytes: &[u8]) -> Result<Answer, String> {
 }
 
 /// Parses a response whose body either has a declared length or ends with the connection.
-fn parse(bytes: &[u8]) -> Option<Answer> {
+fn parse(bytes: &[u8]) -> Option<HttpResponse> {
     let end = bytes.windows(4).position(|four| four == b"\r\n\r\n")?;
     let head = std::str::from_utf8(bytes.get(..end)?).ok()?;
     let mut lines = head.split("\r\n");
@@ -186,7 +191,7 @@ fn parse(bytes: &[u8]) -> Option<Answer> {
         text if is_text => Value::String(String::from_utf8_lossy(text).trim_end().to_owned()),
         json => serde_json::from_slice(json).ok()?,
     };
-    Some(Answer { status, body })
+    Some(HttpResponse { status, body })
 }
 
 /// Percent-encodes `text` for use as a segment of a URL path.

@@ -11,7 +11,7 @@ use quorate_env::Env;
 use quorate_resp::Value;
 
 use crate::Login;
-use crate::report::{self, Member, Opened, PATIENCE, Report, next_of};
+use crate::report::{self, Member, NodeConnection, PATIENCE, Report, next_of};
 
 /// The request timeout for a member that the cluster already considers unreachable.
 const SHORT_PATIENCE: Duration = Duration::from_millis(500);
@@ -23,7 +23,7 @@ pub struct Members {
     login: Option<Login>,
     /// The report of the node that provided the member list.
     report: Report,
-    all: Vec<(Member, Option<Opened>)>,
+    all: Vec<(Member, Option<NodeConnection>)>,
 }
 
 /// The result of querying one member.
@@ -34,12 +34,12 @@ pub struct QueryResult {
     /// The member's advertised address.
     pub addr: String,
     /// The member's response, or the reason why the query failed.
-    pub answer: Result<Answer, String>,
+    pub answer: Result<MemberResponse, String>,
 }
 
 /// A member's response.
 #[derive(Clone, Debug)]
-pub struct Answer {
+pub struct MemberResponse {
     /// The member's report about itself, from when the connection was opened.
     pub report: Report,
     /// One RESP2 reply per command. Error replies are included as values.
@@ -95,7 +95,7 @@ impl Members {
     /// Sends `commands` once to each member. The results are sorted by member name.
     pub async fn ask(&mut self, commands: &[&[&str]]) -> Vec<QueryResult> {
         let Self { env, login, report, all } = self;
-        let way_in = WayIn { env, login: login.as_ref(), cluster: &report.cluster };
+        let way_in = Connector { env, login: login.as_ref(), cluster: &report.cluster };
         let asking = all.iter_mut().map(|(member, opened)| {
             Box::pin(async move {
                 let answer = way_in.ask(member, opened, commands).await;
@@ -112,14 +112,14 @@ impl Members {
 }
 
 #[derive(Clone, Copy)]
-struct WayIn<'a> {
+struct Connector<'a> {
     env: &'a Env,
     login: Option<&'a Login>,
     cluster: &'a str,
 }
 
-impl WayIn<'_> {
-    async fn open(self, member: &Member) -> Result<Opened, String> {
+impl Connector<'_> {
+    async fn open(self, member: &Member) -> Result<NodeConnection, String> {
         let patience = if member.alive { PATIENCE } else { SHORT_PATIENCE };
         let opened = report::open(self.env, &member.addr, self.login, patience).await?;
         let Report { id, cluster, .. } = &opened.report;
@@ -139,9 +139,9 @@ impl WayIn<'_> {
     async fn ask(
         self,
         member: &Member,
-        kept: &mut Option<Opened>,
+        kept: &mut Option<NodeConnection>,
         commands: &[&[&str]],
-    ) -> Result<Answer, String> {
+    ) -> Result<MemberResponse, String> {
         let mut opened = match kept.take() {
             Some(opened) => opened,
             None => self.open(member).await?,
@@ -156,6 +156,6 @@ impl WayIn<'_> {
         let late = |_| Err(format!("no response within {}", duration::show(PATIENCE)));
         let replies = tokio::time::timeout(PATIENCE, exchange).await.unwrap_or_else(late);
         let replies = replies.map_err(|why| format!("{}: {why}", member.addr))?;
-        Ok(Answer { report: kept.insert(opened).report.clone(), replies })
+        Ok(MemberResponse { report: kept.insert(opened).report.clone(), replies })
     }
 }

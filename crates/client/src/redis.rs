@@ -9,11 +9,11 @@ use std::time::Duration;
 use quorate_env::Env;
 use quorate_resp::{Client, Value};
 
-pub use self::cluster::{Cluster, Greeting, unexpected};
+pub use self::cluster::{Cluster, ConnectHook, unexpected};
 
 /// Why a command has no reply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Unanswered {
+pub enum CommandError {
     /// The command was never sent.
     NotSent,
     /// The command may have taken effect.
@@ -29,13 +29,13 @@ pub async fn call_once(
     (addr, db): (&str, &str),
     command: &[&str],
     patience: Duration,
-) -> Result<Value, Unanswered> {
-    let mut failure = Unanswered::NotSent;
+) -> Result<Value, CommandError> {
+    let mut failure = CommandError::NotSent;
     let exchange = async {
         let mut client = Client::new(env.net.connect(addr).await.ok()?);
         // After a SELECT that has failed, the command would change another database.
         let Value::Simple(_) = client.call(["SELECT", db]).await.ok()? else { return None };
-        failure = Unanswered::Unknown;
+        failure = CommandError::Unknown;
         client.call(command).await.ok()
     };
     tokio::time::timeout(patience, exchange).await.ok().flatten().ok_or(failure)

@@ -22,7 +22,7 @@ const HEAD_START: Duration = Duration::from_millis(500);
 
 /// An authenticated connection, and the report that its node returned.
 #[derive(Debug)]
-pub(crate) struct Opened {
+pub(crate) struct NodeConnection {
     pub(crate) client: Client,
     pub(crate) report: Report,
 }
@@ -45,7 +45,7 @@ pub(crate) async fn open_first(
     env: &Env,
     addrs: &[String],
     login: Option<&Login>,
-) -> Result<(String, Opened), String> {
+) -> Result<(String, NodeConnection), String> {
     let (mut untried, mut trying) = (addrs.iter().enumerate(), Vec::new());
     let (mut weak, mut failures) = (BTreeMap::new(), BTreeMap::new());
     while untried.len() > 0 || !trying.is_empty() {
@@ -97,7 +97,7 @@ pub(crate) async fn open(
     addr: &str,
     login: Option<&Login>,
     patience: Duration,
-) -> Result<Opened, String> {
+) -> Result<NodeConnection, String> {
     match tokio::time::timeout(patience, exchange(env, addr, login)).await {
         Ok(Ok(opened)) => Ok(opened),
         Ok(Err(text)) => Err(format!("{addr}: {text}")),
@@ -106,17 +106,17 @@ pub(crate) async fn open(
 }
 
 /// Why there is no report.
-enum Unanswered {
+enum ReportError {
     /// The Redis request failed, possibly because the port serves only HTTP.
     NoRedis(String),
     Other(String),
 }
 
-async fn exchange(env: &Env, addr: &str, login: Option<&Login>) -> Result<Opened, String> {
+async fn exchange(env: &Env, addr: &str, login: Option<&Login>) -> Result<NodeConnection, String> {
     let text = match over_redis(env, addr, login).await {
         Ok(opened) => return Ok(opened),
-        Err(Unanswered::Other(text)) => return Err(text),
-        Err(Unanswered::NoRedis(text)) => text,
+        Err(ReportError::Other(text)) => return Err(text),
+        Err(ReportError::NoRedis(text)) => text,
     };
     // Fall back to HTTP. Other commands need the HTTP port, so that port must work for all
     // commands.
@@ -127,30 +127,36 @@ async fn exchange(env: &Env, addr: &str, login: Option<&Login>) -> Result<Opened
     let node = answer.success()?;
     let addr = node.get("addr").and_then(serde_json::Value::as_str).ok_or(text)?;
     over_redis(env, addr, login).await.map_err(
-        |(Unanswered::NoRedis(text) | Unanswered::Other(text))| {
+        |(ReportError::NoRedis(text) | ReportError::Other(text))| {
             format!("can't query the node at its address for Redis clients, {addr}: {text}")
         },
     )
 }
 
-async fn over_redis(env: &Env, addr: &str, login: Option<&Login>) -> Result<Opened, Unanswered> {
+async fn over_redis(
+    env: &Env,
+    addr: &str,
+    login: Option<&Login>,
+) -> Result<NodeConnection, ReportError> {
     let stream = env.net.connect(addr).await;
-    let stream = stream.map_err(|error| Unanswered::Other(advice::unreachable(&error)))?;
+    let stream = stream.map_err(|error| ReportError::Other(advice::unreachable(&error)))?;
     let mut client = Client::new(stream);
     if let Some(login) = login {
         let reply = client.call(["HELLO", "2", "AUTH", &login.user, &login.password]).await;
-        if let Value::Error(text) = reply.map_err(|error| Unanswered::NoRedis(error.to_string()))? {
-            return Err(Unanswered::Other(advised(&text)));
+        if let Value::Error(text) =
+            reply.map_err(|error| ReportError::NoRedis(error.to_string()))?
+        {
+            return Err(ReportError::Other(advised(&text)));
         }
     }
     let reply = client.call(Report::COMMAND).await;
-    let stranger = || Unanswered::Other("the server is not a Quorate node".to_owned());
-    match reply.map_err(|error| Unanswered::NoRedis(error.to_string()))? {
+    let stranger = || ReportError::Other("the server is not a Quorate node".to_owned());
+    match reply.map_err(|error| ReportError::NoRedis(error.to_string()))? {
         Value::Bulk(bytes) => {
             let report = Report::parse(&String::from_utf8_lossy(&bytes)).ok_or_else(stranger)?;
-            Ok(Opened { client, report })
+            Ok(NodeConnection { client, report })
         }
-        Value::Error(text) => Err(Unanswered::Other(advised(&text))),
+        Value::Error(text) => Err(ReportError::Other(advised(&text))),
         _ => Err(stranger()),
     }
 }

@@ -103,7 +103,7 @@ impl Layouts {
 /// The traffic that all nodes have observed during one watch.
 #[derive(Debug)]
 pub struct ObservedTraffic {
-    labels: labels::Labels,
+    labels: labels::PrefixTable,
     duration: Duration,
     summary: Summary,
     /// The members whose traffic is missing, each with the reason.

@@ -61,7 +61,7 @@ impl Store {
 /// The stream of chunks ends without an error if the node's thread exits, so only the checksums and
 /// the trailer prove that the backup is complete.
 pub(crate) fn copy(backup: Backup, writer: &mut dyn Write) -> Result<(), BackupError> {
-    let mut copier = Copier { backup, writer, unread: Bytes::new(), failure: None };
+    let mut copier = TeeReader { backup, writer, unread: Bytes::new(), failure: None };
     let checked = offline::check(&mut copier);
     if let Some(failure) = copier.failure {
         return Err(failure);
@@ -78,7 +78,7 @@ pub(crate) fn copy(backup: Backup, writer: &mut dyn Write) -> Result<(), BackupE
 }
 
 /// A reader of a backup that also passes each chunk to `writer`.
-struct Copier<'a> {
+struct TeeReader<'a> {
     backup: Backup,
     writer: &'a mut dyn Write,
     /// The rest of the last chunk, which has already been written.
@@ -87,7 +87,7 @@ struct Copier<'a> {
     failure: Option<BackupError>,
 }
 
-impl Copier<'_> {
+impl TeeReader<'_> {
     /// Receives and writes chunks until there are unread bytes or the backup has ended.
     fn fill(&mut self) -> Result<(), BackupError> {
         while self.unread.is_empty() {
@@ -99,7 +99,7 @@ impl Copier<'_> {
     }
 }
 
-impl Read for Copier<'_> {
+impl Read for TeeReader<'_> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         if let Err(failure) = self.fill() {
             self.failure = Some(failure);
@@ -130,7 +130,7 @@ pub(crate) async fn restore(
 /// Reads and returns the start of a backup. Fails if the backup has shards, because an embedded
 /// node could not start with the restored data.
 fn read_unsharded_header(reader: &mut dyn Read) -> Result<Vec<u8>, String> {
-    let mut recorder = Recorder { reader, bytes: Vec::new() };
+    let mut recorder = RecordingReader { reader, bytes: Vec::new() };
     let shards =
         BlockReader::new(&mut recorder).map_err(|error| error.to_string())?.contents().count();
     if shards > 0 {
@@ -144,12 +144,12 @@ fn read_unsharded_header(reader: &mut dyn Read) -> Result<Vec<u8>, String> {
 }
 
 /// A reader that keeps a copy of all bytes that it returns.
-struct Recorder<'a> {
+struct RecordingReader<'a> {
     reader: &'a mut dyn Read,
     bytes: Vec<u8>,
 }
 
-impl Read for Recorder<'_> {
+impl Read for RecordingReader<'_> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let count = self.reader.read(buffer)?;
         self.bytes.extend(buffer.iter().take(count));

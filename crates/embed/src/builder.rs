@@ -19,11 +19,11 @@ use quorate_env::{Disk, Env, Listener, Net};
 use quorate_node::{JoinMode, Pace, Secret};
 use quorate_tls::{MemberFiles, Tls};
 
-use self::joining::{Joining, with_local_port};
+use self::joining::{JoinOptions, with_local_port};
 use crate::address::Address;
 use crate::audit::AuditLog;
 use crate::error::OpenError;
-use crate::guard::{self, Advertised, Exposure, Guards, Words};
+use crate::guard::{self, AdvertisedAddrs, AuthConfig, ParsedListener, SettingNames};
 use crate::listen::Listen;
 use crate::node::Node;
 use crate::plan::NodeStartConfig;
@@ -102,7 +102,7 @@ pub struct Builder {
     storage: Option<Storage>,
     network: Option<Network>,
     advertised: Option<String>,
-    joining: Joining,
+    joining: JoinOptions,
     exactly_once: bool,
     join_time: Duration,
     is_open: bool,
@@ -131,13 +131,13 @@ impl std::fmt::Debug for ConfigOverride {
 }
 
 /// A network that reaches other members in-process, and listens for clients on real sockets.
-struct InProcessPeersRealClientsNet {
+struct HybridNet {
     local: Host,
     name: String,
     real: Arc<dyn Net>,
 }
 
-impl Net for InProcessPeersRealClientsNet {
+impl Net for HybridNet {
     fn listen(&self, addr: &str) -> std::io::Result<Box<dyn Listener>> {
         let ours = addr.rsplit_once(':').is_some_and(|(host, _)| host == self.name);
         if ours { self.local.listen(addr) } else { self.real.listen(addr) }
@@ -173,7 +173,7 @@ impl Builder {
             storage: None,
             network: None,
             advertised: None,
-            joining: Joining::default(),
+            joining: JoinOptions::default(),
             exactly_once: true,
             join_time: JOIN_TIME,
             is_open: false,
@@ -599,7 +599,7 @@ impl Builder {
         validation::check(&config, self.engine)?;
         let exposures = exposures(&config)?;
         check_reachable(&config, &exposures, by_name)?;
-        let guards = Guards {
+        let auth_config = AuthConfig {
             password: config.password.is_some()
                 || tls.as_ref().is_some_and(Tls::demands_certificates),
             cluster_secret: !config.node.secret.is_empty(),
@@ -610,7 +610,7 @@ impl Builder {
             let local = network.host(name.clone());
             let addr = format!("{name}:{LOCAL_PORT}");
             config.listeners.insert(0, Listen::only(addr, [Protocol::Peer]));
-            env.net = Arc::new(InProcessPeersRealClientsNet { local, name, real: env.net });
+            env.net = Arc::new(HybridNet { local, name, real: env.net });
             if let JoinMode::Join(addrs) = &mut config.node.entrance {
                 for addr in addrs {
                     *addr = with_local_port(addr);
@@ -645,7 +645,7 @@ impl Builder {
             members,
             audit,
             exposures,
-            guards,
+            auth_config,
         })
     }
 
@@ -672,8 +672,8 @@ impl Builder {
         }
         if let Some(text) = &self.advertised {
             let given = guard::Setting { place: "advertise", text };
-            let advertised = Advertised::of(&exposures(&config)?, Some(&given), None);
-            let Advertised { client, peer } = advertised.map_err(invalid)?;
+            let advertised = AdvertisedAddrs::of(&exposures(&config)?, Some(&given), None);
+            let AdvertisedAddrs { client, peer } = advertised.map_err(invalid)?;
             // On an in-process network, other members address this node by its name, so the
             // advertised peer address does not apply.
             if self.network.is_none() {
@@ -723,26 +723,27 @@ fn check_names(config: &ServerConfig) -> Result<(), OpenError> {
     if config.node.zone.is_empty() { Ok(()) } else { check("zone", &config.node.zone) }
 }
 
-fn exposures(config: &ServerConfig) -> Result<Vec<Exposure>, OpenError> {
-    let exposures = config.listeners.iter().map(|listen| Exposure::of("listen", listen));
+fn exposures(config: &ServerConfig) -> Result<Vec<ParsedListener>, OpenError> {
+    let exposures = config.listeners.iter().map(|listen| ParsedListener::of("listen", listen));
     exposures.collect::<Result<_, _>>().map_err(invalid)
 }
 
 /// Checks that the advertised addresses and the join addresses are valid connection targets.
 fn check_reachable(
     config: &ServerConfig,
-    exposures: &[Exposure],
+    exposures: &[ParsedListener],
     by_name: bool,
 ) -> Result<(), OpenError> {
     let node = &config.node;
-    let advertised = Advertised { client: node.client_addr.clone(), peer: node.peer_addr.clone() };
+    let advertised =
+        AdvertisedAddrs { client: node.client_addr.clone(), peer: node.peer_addr.clone() };
     let mut exposures = exposures.to_vec();
     if by_name {
         // Members connect over the in-process network, so check only the client address.
         exposures
             .iter_mut()
             .for_each(|exposure| exposure.protocols.retain(|it| *it != Protocol::Peer));
-        return advertised.check(&exposures, &Words::BUILDER).map_err(invalid);
+        return advertised.check(&exposures, &SettingNames::BUILDER).map_err(invalid);
     }
     if let JoinMode::Join(addrs) = &node.entrance {
         for addr in addrs {
@@ -750,5 +751,5 @@ fn check_reachable(
                 .map_err(|advice| invalid(format!("join is {addr:?}: {advice}")))?;
         }
     }
-    advertised.check(&exposures, &Words::BUILDER).map_err(invalid)
+    advertised.check(&exposures, &SettingNames::BUILDER).map_err(invalid)
 }

@@ -10,11 +10,11 @@ use quorate_env::Env;
 use tokio::sync::{Notify, watch};
 
 /// The caller's handle for confirming that it has received a blocking command's reply. Dropping the
-/// handle without calling [`BlockingReplyAckHandle::confirm`] means that the caller will never see
+/// handle without calling [`AckHandle::confirm`] means that the caller will never see
 /// the reply.
-pub(crate) struct BlockingReplyAckHandle(watch::Sender<bool>);
+pub(crate) struct AckHandle(watch::Sender<bool>);
 
-impl BlockingReplyAckHandle {
+impl AckHandle {
     /// Reports that the caller has taken the reply.
     pub(crate) fn confirm(self) {
         self.0.send_replace(true);
@@ -23,7 +23,7 @@ impl BlockingReplyAckHandle {
 
 /// Tracks, on the node's thread, whether the caller of a blocking command has received the reply.
 #[derive(Debug)]
-pub(crate) struct BlockingReplyAckTracker {
+pub(crate) struct AckTracker {
     pop: Option<Pop>,
     has_received: watch::Receiver<bool>,
     /// Notified when the node has waited too long for a majority to confirm the blocking command's
@@ -31,15 +31,12 @@ pub(crate) struct BlockingReplyAckTracker {
     pub(crate) timed_out: Notify,
 }
 
-impl BlockingReplyAckTracker {
+impl AckTracker {
     /// Creates the tracker for one blocking command, and the handle with which the caller confirms
     /// that it has received the reply.
-    pub(crate) fn new(pop: Option<Pop>) -> (Arc<Self>, BlockingReplyAckHandle) {
+    pub(crate) fn new(pop: Option<Pop>) -> (Arc<Self>, AckHandle) {
         let (receipt, has_received) = watch::channel(false);
-        (
-            Arc::new(Self { pop, has_received, timed_out: Notify::new() }),
-            BlockingReplyAckHandle(receipt),
-        )
+        (Arc::new(Self { pop, has_received, timed_out: Notify::new() }), AckHandle(receipt))
     }
 
     /// Pushes popped elements back to their key unless the caller confirms that it received
@@ -57,7 +54,7 @@ impl BlockingReplyAckTracker {
     }
 }
 
-impl Recipient for BlockingReplyAckTracker {
+impl Recipient for AckTracker {
     fn check(&self) -> ClientPresence {
         ClientPresence::Known(self.has_received.has_changed().is_ok())
     }

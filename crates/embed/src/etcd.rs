@@ -8,7 +8,7 @@ use quorate_api::Api;
 use quorate_env::Env;
 use quorate_env::tasks::Task;
 use quorate_etcd::{Code, Options, Origin, Server, Status, gateway};
-use quorate_http::{BodyError, Mount, Mounted};
+use quorate_http::{BodyError, Mount, MountRequest};
 use quorate_node::Config;
 use tokio::sync::mpsc;
 
@@ -44,7 +44,7 @@ pub(crate) fn server(
 
 /// Returns the `Mount` through which the HTTP server hands over requests for the etcd JSON
 /// gateway's paths, and the receiver of these requests.
-pub(crate) fn mount() -> (Mount, mpsc::Receiver<Mounted>) {
+pub(crate) fn mount() -> (Mount, mpsc::Receiver<MountRequest>) {
     let (requests, arriving) = mpsc::channel(REQUESTS_MAX);
     let mount = Mount {
         takes: gateway::takes,
@@ -58,13 +58,13 @@ pub(crate) fn mount() -> (Mount, mpsc::Receiver<Mounted>) {
 /// Returns a task that serves each request to the etcd JSON gateway in a separate task.
 pub(crate) fn serve_gateway(
     env: &Env,
-    mut all: mpsc::Receiver<Mounted>,
-    fronts: &ProtocolServers,
+    mut all: mpsc::Receiver<MountRequest>,
+    protocol_servers: &ProtocolServers,
 ) -> Task {
-    let (tasks, etcd) = (Arc::clone(&env.tasks), Rc::clone(&fronts.etcd));
-    let pacer = Rc::clone(&fronts.pacer);
+    let (tasks, etcd) = (Arc::clone(&env.tasks), Rc::clone(&protocol_servers.etcd));
+    let throttle = Rc::clone(&protocol_servers.throttle);
     Box::pin(async move {
-        while let Some(Mounted { head, peer, body, respond }) = all.recv().await {
+        while let Some(MountRequest { head, peer, body, respond }) = all.recv().await {
             let origin = Origin {
                 addr: peer.addr.clone(),
                 certified_names: peer.certified_names.clone(),
@@ -73,8 +73,8 @@ pub(crate) fn serve_gateway(
             };
             let read = async |most| body.read(most).await.map_err(|error| refusal(error, most));
             let serving = gateway::serve(Rc::clone(&etcd), (head, origin), read, respond);
-            let pacer = Rc::clone(&pacer);
-            tasks.spawn(Box::pin(async move { pacer.pace(pin!(serving)).await }));
+            let throttle = Rc::clone(&throttle);
+            tasks.spawn(Box::pin(async move { throttle.pace(pin!(serving)).await }));
         }
     })
 }

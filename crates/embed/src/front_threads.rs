@@ -8,7 +8,7 @@ use quorate_api::versioned::first;
 use quorate_api::{Api as _, Session};
 use quorate_env::Env;
 use quorate_env::tasks::Task;
-use quorate_resp::{ConnectionThreadApi, ConnectionThreadContext};
+use quorate_resp::{ConnectionThreadApi, ThreadContext};
 use quorate_shards::{FrontRouter, MainThread};
 
 use crate::member::NodeApiProxy;
@@ -70,7 +70,7 @@ pub(crate) async fn run(
     serving.await;
 }
 
-async fn run_front(env: Env, front: ConnectionThreadContext, main_thread: MainThread) {
+async fn run_front(env: Env, front: ThreadContext, main_thread: MainThread) {
     let connect = || -> Box<dyn ConnectionThreadApi> {
         Box::new(RouterSessionOpener(FrontRouter::start(main_thread.clone())))
     };

@@ -2,7 +2,8 @@
 //! binary.
 //!
 //! A setting has different names in the library and on the command line, such as `.password(..)`
-//! and `--password-file`. The caller passes [`Words`] to select the names that error messages use.
+//! and `--password-file`. The caller passes [`SettingNames`] to select the names that error
+//! messages use.
 
 pub mod rules;
 
@@ -15,7 +16,7 @@ use crate::listen::Listen;
 /// The names by which error messages refer to settings: either builder methods or command-line
 /// flags.
 #[derive(Clone, Copy, Debug)]
-pub struct Words {
+pub struct SettingNames {
     /// The name of the setting for the client password.
     pub password: &'static str,
     /// The name of the setting for the cluster secret.
@@ -28,7 +29,7 @@ pub struct Words {
     pub peer_advertise: &'static str,
 }
 
-impl Words {
+impl SettingNames {
     /// The setting names that [`crate::Builder`] uses.
     pub const BUILDER: Self = Self {
         password: "a password",
@@ -41,7 +42,7 @@ impl Words {
 
 /// The authentication that is configured on a node.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Guards {
+pub struct AuthConfig {
     /// True if clients must authenticate with a password or a certificate.
     pub password: bool,
     /// True if other members must authenticate with the cluster secret.
@@ -67,7 +68,7 @@ impl Setting<'_> {
 
 /// A listener whose address has been parsed.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Exposure {
+pub struct ParsedListener {
     /// The name of the setting that configured the listener, as shown in error messages.
     pub place: String,
     /// The listen address.
@@ -76,7 +77,7 @@ pub struct Exposure {
     pub protocols: Vec<Protocol>,
 }
 
-impl Exposure {
+impl ParsedListener {
     /// Parses the address of `listen`. `place` is the setting name to show in error messages.
     ///
     /// # Errors
@@ -92,14 +93,14 @@ impl Exposure {
     }
 
     /// Checks that the listener does not expose the data to other hosts without authentication,
-    /// unless `guards.insecure` is set. May block on a DNS lookup. On loopback, a password is
+    /// unless `auth_config.insecure` is set. May block on a DNS lookup. On loopback, a password is
     /// enough, because nodes without a cluster secret must then prove the password to each other.
     ///
     /// # Errors
     /// Fails if the host name cannot be resolved, or if a non-loopback listener is unprotected. In
     /// the second case, the message lists the missing settings.
-    pub fn check(&self, guards: Guards, words: &Words) -> Result<(), String> {
-        if guards.insecure {
+    pub fn check(&self, auth_config: AuthConfig, words: &SettingNames) -> Result<(), String> {
+        if auth_config.insecure {
             return Ok(());
         }
         let refused = |text: String| format!("{} is {}: {text}", self.place, self.address);
@@ -107,9 +108,9 @@ impl Exposure {
             return Ok(());
         }
         let takes_clients = self.takes(Protocol::Resp) || self.takes(Protocol::Http);
-        let Words { password, cluster_secret, insecure, .. } = words;
-        let lacks_password = takes_clients && !guards.password;
-        let lacks_secret = self.takes(Protocol::Peer) && !guards.cluster_secret;
+        let SettingNames { password, cluster_secret, insecure, .. } = words;
+        let lacks_password = takes_clients && !auth_config.password;
+        let lacks_secret = self.takes(Protocol::Peer) && !auth_config.cluster_secret;
         let missing = match (lacks_password, lacks_secret) {
             (false, false) => return Ok(()),
             (true, false) => format!(
@@ -139,7 +140,7 @@ impl Exposure {
 /// The addresses that a node advertises. An empty string means that the node advertises its listen
 /// address.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Advertised {
+pub struct AdvertisedAddrs {
     /// The address advertised to clients.
     pub client: String,
     /// The address advertised to other members.
@@ -147,18 +148,18 @@ pub struct Advertised {
 }
 
 /// A listener and its index in the list of listeners, or `None` if no listener matches.
-type IndexedListener<'a> = Option<(usize, &'a Exposure)>;
+type IndexedListener<'a> = Option<(usize, &'a ParsedListener)>;
 
 /// Returns the listener whose address the node advertises to clients, and the listener whose
 /// address it advertises to other members.
-fn told_of(exposures: &[Exposure]) -> (IndexedListener<'_>, IndexedListener<'_>) {
+fn told_of(exposures: &[ParsedListener]) -> (IndexedListener<'_>, IndexedListener<'_>) {
     let takes = |protocol: Protocol| {
         exposures.iter().enumerate().find(move |(_, exposure)| exposure.takes(protocol))
     };
     (takes(Protocol::Resp).or_else(|| takes(Protocol::Http)), takes(Protocol::Peer))
 }
 
-impl Advertised {
+impl AdvertisedAddrs {
     /// Computes the advertised addresses from the settings `advertise` (`host` or `host:port`) and
     /// `peer_advertise` (`host:port`). A missing port is taken from the corresponding listener in
     /// `exposures`.
@@ -166,7 +167,7 @@ impl Advertised {
     /// # Errors
     /// Fails if an address is malformed, is a wildcard address, or has port 0.
     pub fn of(
-        exposures: &[Exposure],
+        exposures: &[ParsedListener],
         advertise: Option<&Setting<'_>>,
         peer_advertise: Option<&Setting<'_>>,
     ) -> Result<Self, String> {
@@ -204,7 +205,7 @@ impl Advertised {
     /// # Errors
     /// Fails if the listener for clients or for members has a wildcard address and no advertised
     /// address.
-    pub fn check(&self, exposures: &[Exposure], words: &Words) -> Result<(), String> {
+    pub fn check(&self, exposures: &[ParsedListener], words: &SettingNames) -> Result<(), String> {
         let (client, peer) = told_of(exposures);
         let told =
             [(client, &self.client, words.advertise), (peer, &self.peer, words.peer_advertise)];
@@ -227,26 +228,26 @@ impl Advertised {
 mod tests {
     use super::*;
 
-    fn exposures(listeners: &[Listen]) -> Vec<Exposure> {
-        listeners.iter().map(|listen| Exposure::of("listen", listen).unwrap()).collect()
+    fn exposures(listeners: &[Listen]) -> Vec<ParsedListener> {
+        listeners.iter().map(|listen| ParsedListener::of("listen", listen).unwrap()).collect()
     }
 
-    fn advertised(text: &str, listeners: &[Listen]) -> Result<Advertised, String> {
+    fn advertised(text: &str, listeners: &[Listen]) -> Result<AdvertisedAddrs, String> {
         let given = Setting { place: "advertise", text };
-        Advertised::of(&exposures(listeners), Some(&given), None)
+        AdvertisedAddrs::of(&exposures(listeners), Some(&given), None)
     }
 
     #[test]
     fn an_advertised_host_gets_the_port_at_which_the_node_listens() {
         let everywhere = [Listen::all("0.0.0.0:7400")];
-        let whole = |addr: &str| Advertised { client: addr.to_owned(), peer: addr.to_owned() };
+        let whole = |addr: &str| AdvertisedAddrs { client: addr.to_owned(), peer: addr.to_owned() };
         assert_eq!(advertised("node1", &everywhere), Ok(whole("node1:7400")));
         assert_eq!(advertised("node1:9", &everywhere), Ok(whole("node1:9")));
         let apart = [
             Listen::only("0.0.0.0:7400", [Protocol::Resp]),
             Listen::only("0.0.0.0:7500", [Protocol::Peer]),
         ];
-        let both = Advertised { client: "node1:9".to_owned(), peer: "node1:7500".to_owned() };
+        let both = AdvertisedAddrs { client: "node1:9".to_owned(), peer: "node1:7500".to_owned() };
         assert_eq!(advertised("node1:9", &apart), Ok(both));
         let why = advertised("0.0.0.0:9", &everywhere).unwrap_err();
         assert!(why.starts_with("advertise is \"0.0.0.0:9\": "), "{why}");
@@ -254,13 +255,17 @@ mod tests {
 
     #[test]
     fn a_refusal_names_what_there_is_to_give_in_the_words_of_whoever_is_refused() {
-        let words = Words { password: "the ticket", insecure: "open sesame", ..Words::BUILDER };
+        let words = SettingNames {
+            password: "the ticket",
+            insecure: "open sesame",
+            ..SettingNames::BUILDER
+        };
         let listen = [Listen::only("10.0.0.1:1", [Protocol::Http])];
-        let why = exposures(&listen)[0].check(Guards::default(), &words).unwrap_err();
+        let why = exposures(&listen)[0].check(AuthConfig::default(), &words).unwrap_err();
         assert!(why.starts_with("listen is 10.0.0.1:1: clients"), "{why}");
         assert!(why.contains("Set the ticket; or") && why.contains("use open sesame if"), "{why}");
         let everywhere = exposures(&[Listen::all("[::]:1")]);
-        let why = Advertised::default().check(&everywhere, &words).unwrap_err();
+        let why = AdvertisedAddrs::default().check(&everywhere, &words).unwrap_err();
         assert!(why.contains("set advertise to"), "{why}");
     }
 }

@@ -21,7 +21,7 @@ use tokio::sync::mpsc;
 
 use crate::keep_alive::TcpKeepAliveSetting;
 use crate::member::NodeApiProxy;
-use crate::pacer::ConnectionTaskThrottle;
+use crate::pacer::TaskThrottle;
 use crate::places::{CROWDED_TIME, ConnectionLimits};
 
 /// The configuration of a listener: its address and the protocols that it accepts.
@@ -62,7 +62,7 @@ pub(crate) struct ProtocolServers {
     pub(crate) http_open: Rc<Cell<usize>>,
     pub(crate) keep_alive: TcpKeepAliveSetting,
     pub(crate) capacity: Rc<ConnectionLimits>,
-    pub(crate) pacer: Rc<ConnectionTaskThrottle>,
+    pub(crate) throttle: Rc<TaskThrottle>,
     pub(crate) io_threads: Rc<IoThreads>,
     pub(crate) audit: Audit,
     /// True if this copy of the struct belongs to the listener that serves only health checks and
@@ -91,22 +91,23 @@ pub(crate) async fn accept(
     env: Env,
     listen: Listen,
     mut listener: Box<dyn Listener>,
-    fronts: ProtocolServers,
+    protocol_servers: ProtocolServers,
 ) {
     loop {
         match poll_fn(|cx| listener.poll_accept(cx)).await {
             Ok(stream) => {
-                if let Err(error) = stream.keep_alive(fronts.keep_alive.idle()) {
+                if let Err(error) = stream.keep_alive(protocol_servers.keep_alive.idle()) {
                     tracing::debug!(
                         %error,
                         "this connection will not be missed when its client vanishes"
                     );
                 }
-                let connection = serve(env.clone(), listen.clone(), stream, fronts.clone());
+                let connection =
+                    serve(env.clone(), listen.clone(), stream, protocol_servers.clone());
                 env.tasks.spawn(Box::pin(connection));
             }
             Err(error) => {
-                if let Some(times) = fronts.capacity.not_accepted.due(env.clock.now()) {
+                if let Some(times) = protocol_servers.capacity.not_accepted.due(env.clock.now()) {
                     tracing::warn!(
                         %error, addr = listen.addr, times,
                         "a connection could not be accepted"
@@ -118,83 +119,94 @@ pub(crate) async fn accept(
     }
 }
 
-async fn serve(env: Env, listen: Listen, stream: Box<dyn Stream>, fronts: ProtocolServers) {
-    let pacer = Rc::clone(&fronts.pacer);
-    let Some(place) = fronts.capacity.take(env.clock.now()) else {
+async fn serve(
+    env: Env,
+    listen: Listen,
+    stream: Box<dyn Stream>,
+    protocol_servers: ProtocolServers,
+) {
+    let throttle = Rc::clone(&protocol_servers.throttle);
+    let Some(place) = protocol_servers.capacity.take(env.clock.now()) else {
         // Box this rarely needed future, so that it does not enlarge every connection's task.
-        return Box::pin(turn_away(env, listen, stream, fronts)).await;
+        return Box::pin(turn_away(env, listen, stream, protocol_servers)).await;
     };
     let opened = {
-        let opening = pin!(timeout(&env, FIRST_BYTES_TIME, open(&listen, stream, &fronts.audit)));
-        fronts.capacity.unopened.keep(place, env.clock.now(), pacer.pace(opening)).await
+        let opening =
+            pin!(timeout(&env, FIRST_BYTES_TIME, open(&listen, stream, &protocol_servers.audit)));
+        protocol_servers
+            .capacity
+            .unopened
+            .keep(place, env.clock.now(), throttle.pace(opening))
+            .await
     };
     let Some((Some(Some(client)), _place)) = opened else { return };
     if client.protocol == Protocol::Peer {
-        if let Some(stream) = serve_peer(&env, &fronts.member, client.stream).await {
-            let serving = timeout(&env, GOODBYE_TIME, fronts.http.serve_relayed(stream));
-            pacer.pace(Box::pin(serving).as_mut()).await;
+        if let Some(stream) = serve_peer(&env, &protocol_servers.member, client.stream).await {
+            let serving = timeout(&env, GOODBYE_TIME, protocol_servers.http.serve_relayed(stream));
+            throttle.pace(Box::pin(serving).as_mut()).await;
         }
         return;
     }
-    pacer.pace(pin!(serve_client(env, client, fronts))).await;
+    throttle.pace(pin!(serve_client(env, client, protocol_servers))).await;
 }
 
-async fn serve_client(env: Env, client: DetectedStream, fronts: ProtocolServers) {
+async fn serve_client(env: Env, client: DetectedStream, protocol_servers: ProtocolServers) {
     let DetectedStream { protocol, is_http2, stream } = client;
-    if fronts.member.node().is_none() || fronts.member.is_held() {
-        timeout(&env, START_TIME, fronts.member.admits_clients()).await;
+    if protocol_servers.member.node().is_none() || protocol_servers.member.is_held() {
+        timeout(&env, START_TIME, protocol_servers.member.admits_clients()).await;
     }
-    if fronts.is_for_probes {
-        Box::pin(timeout(&env, GOODBYE_TIME, serve_probe(fronts, stream))).await;
+    if protocol_servers.is_for_probes {
+        Box::pin(timeout(&env, GOODBYE_TIME, serve_probe(protocol_servers, stream))).await;
         return;
     }
     if protocol == Protocol::Resp {
         // A sharded node does not offload socket I/O to the I/O threads, because it moves whole
         // Redis connections to other threads instead (see `front_threads.rs`).
-        let has_shards = fronts.member.machine().is_some();
-        let stream = if has_shards { stream } else { fronts.io_threads.take(stream) };
-        return quorate_resp::serve(fronts.resp, stream).await;
+        let has_shards = protocol_servers.member.machine().is_some();
+        let stream = if has_shards { stream } else { protocol_servers.io_threads.take(stream) };
+        return quorate_resp::serve(protocol_servers.resp, stream).await;
     }
-    if fronts.member.is_loading() && !is_http2 {
-        let refusing = quorate_http::turn_away(fronts.http, stream, Refusal::Loading);
+    if protocol_servers.member.is_loading() && !is_http2 {
+        let refusing = quorate_http::turn_away(protocol_servers.http, stream, Refusal::Loading);
         Box::pin(timeout(&env, GOODBYE_TIME, refusing)).await;
         return;
     }
-    let open = fronts.http_open;
+    let open = protocol_servers.http_open;
     open.set(open.get() + 1);
     if is_http2 {
-        Box::pin(quorate_etcd::serve(fronts.etcd, stream)).await;
+        Box::pin(quorate_etcd::serve(protocol_servers.etcd, stream)).await;
     } else {
-        quorate_http::serve(fronts.http, stream).await;
+        quorate_http::serve(protocol_servers.http, stream).await;
     }
     open.set(open.get() - 1);
 }
 
-async fn serve_probe(fronts: ProtocolServers, stream: Box<dyn Stream>) {
-    quorate_http::serve_probe(fronts.http, stream, fronts.member.is_loading()).await;
+async fn serve_probe(protocol_servers: ProtocolServers, stream: Box<dyn Stream>) {
+    quorate_http::serve_probe(protocol_servers.http, stream, protocol_servers.member.is_loading())
+        .await;
 }
 
 /// Serves the in-process Redis connections (pipes) on which HTTP requests execute their commands.
 pub(crate) fn accept_pipes(
     env: &Env,
     mut pipes: mpsc::Receiver<Pipe>,
-    fronts: &ProtocolServers,
+    protocol_servers: &ProtocolServers,
 ) -> Task {
-    let (tasks, resp) = (Arc::clone(&env.tasks), Rc::clone(&fronts.resp));
-    let pacer = Rc::clone(&fronts.pacer);
+    let (tasks, resp) = (Arc::clone(&env.tasks), Rc::clone(&protocol_servers.resp));
+    let throttle = Rc::clone(&protocol_servers.throttle);
     Box::pin(async move {
         while let Some(pipe) = pipes.recv().await {
-            let (caller, pacer) = (pipe.caller().clone(), Rc::clone(&pacer));
+            let (caller, throttle) = (pipe.caller().clone(), Rc::clone(&throttle));
             let serving = quorate_resp::serve_caller(Rc::clone(&resp), Box::new(pipe), caller);
-            tasks.spawn(Box::pin(async move { pacer.pace(pin!(serving)).await }));
+            tasks.spawn(Box::pin(async move { throttle.pace(pin!(serving)).await }));
         }
     })
 }
 
 /// Opens connections to other members when the HTTP server needs to forward a request.
-pub(crate) fn dial_members(env: &Env, fronts: &ProtocolServers) -> Task {
-    let (tasks, member) = (Arc::clone(&env.tasks), fronts.member.clone());
-    let mut dials = fronts.http.dials();
+pub(crate) fn dial_members(env: &Env, protocol_servers: &ProtocolServers) -> Task {
+    let (tasks, member) = (Arc::clone(&env.tasks), protocol_servers.member.clone());
+    let mut dials = protocol_servers.http.dials();
     Box::pin(async move {
         while let Some((name, asker)) = dials.recv().await {
             // The node does not forward requests while it is loading its data.
@@ -205,8 +217,8 @@ pub(crate) fn dial_members(env: &Env, fronts: &ProtocolServers) -> Task {
 }
 
 /// Copies the HTTP server's permission denials into the Redis server's `ACL LOG`.
-pub(crate) fn note_denials(fronts: &ProtocolServers) -> Task {
-    let (resp, mut denials) = (Rc::clone(&fronts.resp), fronts.http.denials());
+pub(crate) fn note_denials(protocol_servers: &ProtocolServers) -> Task {
+    let (resp, mut denials) = (Rc::clone(&protocol_servers.resp), protocol_servers.http.denials());
     Box::pin(async move {
         while let Some(record) = denials.recv().await {
             resp.note_denial(record);
@@ -265,8 +277,13 @@ async fn node_within<'a>(env: &Env, member: &'a NodeApiProxy, time: Duration) ->
 /// Handles a connection that exceeds the node's connection limit. Other members may use a reserve
 /// of connections, and the port for health checks and metrics still responds. HTTP/2 clients are
 /// disconnected, and all other clients receive an error.
-async fn turn_away(env: Env, listen: Listen, stream: Box<dyn Stream>, fronts: ProtocolServers) {
-    let capacity = &fronts.capacity;
+async fn turn_away(
+    env: Env,
+    listen: Listen,
+    stream: Box<dyn Stream>,
+    protocol_servers: ProtocolServers,
+) {
+    let capacity = &protocol_servers.capacity;
     if let Some(times) = capacity.refused.due(env.clock.now()) {
         tracing::warn!(
             times,
@@ -284,7 +301,7 @@ async fn turn_away(env: Env, listen: Listen, stream: Box<dyn Stream>, fronts: Pr
         if let Some(_place) = capacity.members.take() {
             // The reserve of member connections is for Raft traffic, so close the connection if the
             // member opened it to forward an HTTP request.
-            drop(serve_peer(&env, &fronts.member, stream).await);
+            drop(serve_peer(&env, &protocol_servers.member, stream).await);
         }
         return;
     }
@@ -293,12 +310,12 @@ async fn turn_away(env: Env, listen: Listen, stream: Box<dyn Stream>, fronts: Pr
     if is_http2 {
         return;
     }
-    let told: Pin<Box<dyn Future<Output = ()>>> = if fronts.is_for_probes {
-        Box::pin(serve_probe(fronts.clone(), stream))
+    let told: Pin<Box<dyn Future<Output = ()>>> = if protocol_servers.is_for_probes {
+        Box::pin(serve_probe(protocol_servers.clone(), stream))
     } else if protocol == Protocol::Http {
-        Box::pin(quorate_http::turn_away(fronts.http, stream, Refusal::Full))
+        Box::pin(quorate_http::turn_away(protocol_servers.http, stream, Refusal::Full))
     } else {
-        Box::pin(quorate_resp::turn_away(fronts.resp, stream))
+        Box::pin(quorate_resp::turn_away(protocol_servers.resp, stream))
     };
     // The client may keep the connection open after the response, so the node closes the connection
     // when too many newer connections exceed the limit.

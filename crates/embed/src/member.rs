@@ -113,9 +113,10 @@ impl NodeApiProxy {
 
     /// Adds the metrics of the Redis, HTTP and etcd servers to the metrics that this proxy reports.
     /// The proxy holds weak references to the servers, because the servers hold the proxy.
-    pub(crate) fn count_in(&self, fronts: &ProtocolServers) {
-        let (resp, http) = (Rc::downgrade(&fronts.resp), Arc::downgrade(&fronts.http));
-        let etcd = Rc::downgrade(&fronts.etcd);
+    pub(crate) fn count_in(&self, protocol_servers: &ProtocolServers) {
+        let (resp, http) =
+            (Rc::downgrade(&protocol_servers.resp), Arc::downgrade(&protocol_servers.http));
+        let etcd = Rc::downgrade(&protocol_servers.etcd);
         let describe = move |figures: &mut Figures| {
             resp.upgrade().into_iter().for_each(|resp| resp.describe(figures));
             http.upgrade().into_iter().for_each(|http| http.describe(figures));
@@ -239,7 +240,7 @@ impl Api for NodeApiProxy {
     fn open(&self) -> Box<dyn Session> {
         match self.is_settled().then(|| self.open_session()).flatten() {
             Some(session) => session,
-            None => Box::new(SessionAwaitingStartup {
+            None => Box::new(PendingSession {
                 member: self.clone(),
                 refused: 0,
                 why: Error::loading(),
@@ -353,7 +354,7 @@ impl Api for NodeApiProxy {
 /// A session opened before the node has loaded its data or knows whether its cluster is sharded.
 /// The session rejects requests until the node has loaded its data and knows the answer.
 /// Afterwards, the session forwards requests to an inner session.
-struct SessionAwaitingStartup {
+struct PendingSession {
     member: NodeApiProxy,
     /// The number of rejected requests whose errors the caller has not polled yet. These errors are
     /// returned before any reply from the inner session.
@@ -365,7 +366,7 @@ struct SessionAwaitingStartup {
     session: Option<Box<dyn Session>>,
 }
 
-impl SessionAwaitingStartup {
+impl PendingSession {
     /// Returns the inner session, opening it if necessary, or `None` while the node is loading.
     fn opened(&mut self) -> Option<&mut Box<dyn Session>> {
         if self.session.is_none() {
@@ -390,7 +391,7 @@ impl SessionAwaitingStartup {
     }
 }
 
-impl Session for SessionAwaitingStartup {
+impl Session for PendingSession {
     fn submit(&mut self, call: Call<'_>) {
         match self.session() {
             Some(session) => session.submit(call),

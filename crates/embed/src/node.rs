@@ -19,7 +19,7 @@ use tokio::sync::{oneshot, watch};
 
 use crate::end::SharedStopReason;
 use crate::error::{ErrorKind, OpenError};
-use crate::guard::Words;
+use crate::guard::SettingNames;
 use crate::plan::NodeStartConfig;
 use crate::server::{End, Server};
 use crate::store::Store;
@@ -28,7 +28,7 @@ use crate::{requests, voters};
 
 /// Tells the node's thread to keep running, to shut down gracefully, or to stop immediately.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum NodeShutdownSignal {
+enum ShutdownSignal {
     Live,
     ShutDown,
     Die,
@@ -45,12 +45,12 @@ pub struct Node {
     store: Store,
     name: String,
     addrs: Vec<String>,
-    orders: watch::Sender<NodeShutdownSignal>,
+    orders: watch::Sender<ShutdownSignal>,
     thread: Thread<Option<End>>,
 }
 
 /// What the node's thread reports once the node runs.
-struct Started {
+struct StartupInfo {
     addrs: Vec<String>,
     /// True if the storage contained no node before this start.
     is_new: bool,
@@ -58,8 +58,10 @@ struct Started {
 
 /// Starts the server. Fails if a listener would expose the data without authentication.
 async fn begin(plan: NodeStartConfig) -> Result<(Env, Server), OpenError> {
-    let NodeStartConfig { env, mut config, tls, members, audit, exposures, guards, .. } = plan;
-    let allowed = exposures.iter().try_for_each(|exposure| exposure.check(guards, &Words::BUILDER));
+    let NodeStartConfig { env, mut config, tls, members, audit, exposures, auth_config, .. } = plan;
+    let allowed = exposures
+        .iter()
+        .try_for_each(|exposure| exposure.check(auth_config, &SettingNames::BUILDER));
     allowed.map_err(|text| OpenError::Invalid(text.into()))?;
     let unusable = |error: TlsError| OpenError::Invalid(error.to_string().into());
     if let Some(files) = members {
@@ -85,8 +87,8 @@ impl Node {
         let ending = SharedStopReason::default();
         let store = Store::new(requests, client, ending.clone(), &plan);
         let (config, join_time) = (&plan.config, plan.join_time);
-        let (orders, ordered) = watch::channel(NodeShutdownSignal::Live);
-        let (up, is_up) = oneshot::channel::<Result<Started, OpenError>>();
+        let (orders, ordered) = watch::channel(ShutdownSignal::Live);
+        let (up, is_up) = oneshot::channel::<Result<StartupInfo, OpenError>>();
         let name = config.node.id.clone();
         let joins = config.node.entrance.clone();
         let patience = config.node.patience;
@@ -104,7 +106,7 @@ impl Node {
             let pops = std::rc::Rc::downgrade(&server.library_pops);
             let serving = requests::serve(local, server.api(), pops, patience, asked);
             env.tasks.spawn(Box::pin(serving));
-            drop(up.send(Ok(Started { addrs: server.addrs().to_vec(), is_new })));
+            drop(up.send(Ok(StartupInfo { addrs: server.addrs().to_vec(), is_new })));
             live(&server, ordered, &ending).await
         };
         let thread = thread(&format!("quorate-{name}"), main).map_err(OpenError::Thread)?;
@@ -115,7 +117,7 @@ impl Node {
                 "the node's thread has panicked while starting",
             ))
         };
-        let Started { addrs, is_new } = is_up.await.map_err(|_| gone())??;
+        let StartupInfo { addrs, is_new } = is_up.await.map_err(|_| gone())??;
         node.addrs = addrs;
         node.enter(&joins, join_time).await?;
         if is_new && let JoinMode::Expect(count) = joins {
@@ -192,7 +194,7 @@ impl Node {
     /// Returns [`crate::Error::Stopped`] with the cause if the node had already stopped
     /// unexpectedly.
     pub async fn shutdown(mut self) -> Result<(), crate::Error> {
-        self.orders.send_replace(NodeShutdownSignal::ShutDown);
+        self.orders.send_replace(ShutdownSignal::ShutDown);
         match self.thread.ended().await {
             Some(Some(End::Stopped(reason))) => Err(crate::Error::stopped(reason)),
             Some(_) => Ok(()),
@@ -203,7 +205,7 @@ impl Node {
 
 impl Drop for Node {
     fn drop(&mut self) {
-        self.orders.send_replace(NodeShutdownSignal::Die);
+        self.orders.send_replace(ShutdownSignal::Die);
         self.thread.join();
     }
 }
@@ -212,7 +214,7 @@ impl Drop for Node {
 /// `ending`. Returns `None` if the server was told to stop immediately.
 async fn live(
     server: &Server,
-    mut orders: watch::Receiver<NodeShutdownSignal>,
+    mut orders: watch::Receiver<ShutdownSignal>,
     ending: &SharedStopReason,
 ) -> Option<End> {
     let mut later = orders.clone();
@@ -220,9 +222,9 @@ async fn live(
     // immediately. `shut_down` must not complete on `Die`: that signal may arrive between the polls
     // of `die` and `running`, and this function would then report a graceful shutdown.
     let shut_down = async move {
-        drop(later.wait_for(|order| *order == NodeShutdownSignal::ShutDown).await);
+        drop(later.wait_for(|order| *order == ShutdownSignal::ShutDown).await);
     };
-    let mut die = pin!(orders.wait_for(|order| *order == NodeShutdownSignal::Die));
+    let mut die = pin!(orders.wait_for(|order| *order == ShutdownSignal::Die));
     let mut running = pin!(server.run(shut_down));
     let end = poll_fn(|cx| {
         if die.as_mut().poll(cx).is_ready() {

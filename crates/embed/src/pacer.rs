@@ -2,7 +2,7 @@
 //!
 //! The executor runs ready tasks in the order in which they were woken. If ten thousand clients
 //! disconnect at once, a Raft heartbeat could wait behind their tasks for longer than an election
-//! timeout. Therefore, when the executor's run queue is long, `ConnectionTaskThrottle` parks
+//! timeout. Therefore, when the executor's run queue is long, `TaskThrottle` parks
 //! connection tasks in a separate queue and wakes them in small batches. Other tasks run between
 //! the batches.
 //!
@@ -50,7 +50,7 @@ const SLOW_BUDGET_US: u64 = 5_000;
 const TOTAL_BUDGET_US: u64 = 20_000;
 
 /// Parks connection tasks while the executor is overloaded, and wakes them in small batches.
-pub(crate) struct ConnectionTaskThrottle {
+pub(crate) struct TaskThrottle {
     tasks: Arc<dyn Tasks>,
     clock: Arc<dyn Clock>,
     pool: Pool,
@@ -67,7 +67,7 @@ pub(crate) struct ConnectionTaskThrottle {
     first_ticket: Cell<u64>,
 }
 
-impl ConnectionTaskThrottle {
+impl TaskThrottle {
     pub(crate) fn new(tasks: Arc<dyn Tasks>, clock: Arc<dyn Clock>, pool: Pool) -> Rc<Self> {
         let (turns, spent_us, is_measuring, waiting, first_ticket) = Default::default();
         Rc::new(Self { tasks, clock, pool, turns, spent_us, is_measuring, waiting, first_ticket })
@@ -144,8 +144,8 @@ impl ConnectionTaskThrottle {
     /// tasks, and then wakes the parked connection tasks.
     fn measure(self: &Rc<Self>) {
         if !self.is_measuring.replace(true) {
-            let pacer = Rc::clone(self);
-            self.tasks.spawn(Box::pin(poll_fn(move |cx| pacer.poll_release(cx))));
+            let throttle = Rc::clone(self);
+            self.tasks.spawn(Box::pin(poll_fn(move |cx| throttle.poll_release(cx))));
         }
     }
 
@@ -196,18 +196,17 @@ mod tests {
     fn run(clients: usize, turns: usize) -> (usize, u64) {
         Executor::new().unwrap().run(async {
             let tasks = env().tasks;
-            let pacer =
-                ConnectionTaskThrottle::new(Arc::clone(&tasks), env().clock, Pool::default());
+            let throttle = TaskThrottle::new(Arc::clone(&tasks), env().clock, Pool::default());
             let done = Rc::new(Cell::new(0));
             for _ in 0..clients {
-                let (pacer, done) = (Rc::clone(&pacer), Rc::clone(&done));
+                let (throttle, done) = (Rc::clone(&throttle), Rc::clone(&done));
                 let work = async move {
                     for _ in 0..turns {
                         done.set(done.get() + 1);
                         yield_now().await;
                     }
                 };
-                tasks.spawn(Box::pin(async move { pacer.pace(pin!(work)).await }));
+                tasks.spawn(Box::pin(async move { throttle.pace(pin!(work)).await }));
             }
             let (result, longest) = oneshot::channel();
             tasks.spawn(Box::pin(async move {
@@ -218,7 +217,7 @@ mod tests {
                 }
                 result.send(longest).unwrap();
             }));
-            (longest.await.unwrap(), pacer.first_ticket.get())
+            (longest.await.unwrap(), throttle.first_ticket.get())
         })
     }
 
@@ -251,23 +250,23 @@ mod tests {
         let longest_ms = Executor::new().unwrap().run(async {
             let (tasks, pool) = (env().tasks, Pool::default());
             let clock = Arc::new(ManualClock::default());
-            let pacer = ConnectionTaskThrottle::new(
+            let throttle = TaskThrottle::new(
                 Arc::clone(&tasks),
                 Arc::<ManualClock>::clone(&clock),
                 pool.clone(),
             );
             let _requests = pool.account().charge(TIMED_POOL_BYTES);
             let (result, longest_ms) = oneshot::channel();
-            let (light_pacer, spawner) = (Rc::clone(&pacer), Arc::clone(&tasks));
+            let (light_pacer, spawner) = (Rc::clone(&throttle), Arc::clone(&tasks));
             let light = async move {
                 for _ in 0..10 {
                     yield_now().await;
                 }
                 for _ in 0..CLIENTS {
-                    let (pacer, clock) = (Rc::clone(&pacer), Arc::clone(&clock));
+                    let (throttle, clock) = (Rc::clone(&throttle), Arc::clone(&clock));
                     let work = async move { clock.0.fetch_add(TURN_MS, Relaxed) };
                     spawner.spawn(Box::pin(async move {
-                        pacer.pace(pin!(work)).await;
+                        throttle.pace(pin!(work)).await;
                     }));
                 }
                 let (mut seen, mut longest) = (0, 0);

@@ -6,7 +6,7 @@ use quorate_env::Env;
 use quorate_tls::{MemberFiles, Tls};
 
 use crate::audit::AuditLog;
-use crate::guard::{Exposure, Guards};
+use crate::guard::{AuthConfig, ParsedListener};
 use crate::server::ServerConfig;
 
 /// Everything that a node's thread needs to start.
@@ -24,6 +24,6 @@ pub(crate) struct NodeStartConfig {
     pub(crate) audit: Option<AuditLog>,
     /// The listeners that must be checked for unauthenticated access from other hosts. The check
     /// runs on the node's thread, because it may block on DNS lookups.
-    pub(crate) exposures: Vec<Exposure>,
-    pub(crate) guards: Guards,
+    pub(crate) exposures: Vec<ParsedListener>,
+    pub(crate) auth_config: AuthConfig,
 }

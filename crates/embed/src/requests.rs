@@ -23,7 +23,7 @@ use quorate_env::{Env, Mono};
 use tokio::sync::{mpsc, oneshot};
 
 use crate::channels::{Message, relay, subscribe};
-use crate::delivery::BlockingReplyAckTracker;
+use crate::delivery::AckTracker;
 use crate::error::Error;
 use crate::versioned::local::InProcessClient;
 
@@ -76,12 +76,7 @@ pub(crate) enum StoreRequest {
     Execute(CommandOrTransaction, Duration, oneshot::Sender<Result<Reply, Error>>),
     /// Executes a blocking command that consumes data, such as `BLPOP`. If the caller stops
     /// waiting, the node pushes the popped elements back to their key.
-    Consume(
-        CommandOrTransaction,
-        Arc<BlockingReplyAckTracker>,
-        Duration,
-        oneshot::Sender<Result<Reply, Error>>,
-    ),
+    Consume(CommandOrTransaction, Arc<AckTracker>, Duration, oneshot::Sender<Result<Reply, Error>>),
     Administer(MembershipChange, Duration, oneshot::Sender<Result<AdminReply, Error>>),
     /// Replies with the first status that meets the condition, or fails with the latest status if
     /// the timeout expires or the node stops.
@@ -320,11 +315,11 @@ async fn consume(
     env: Env,
     mut session: Box<dyn Session>,
     (submission, timeouts): (CommandOrTransaction, Timeouts),
-    caller: Arc<BlockingReplyAckTracker>,
+    caller: Arc<AckTracker>,
     mut answer: oneshot::Sender<Result<Reply, Error>>,
     _delays_shutdown: Option<Rc<()>>,
 ) {
-    session.set_recipient(Arc::<BlockingReplyAckTracker>::clone(&caller));
+    session.set_recipient(Arc::<AckTracker>::clone(&caller));
     let expiry = async {
         caller.timed_out.notified().await;
         Err(Error::unknown("no majority confirmed the outcome of this blocking command in time"))

@@ -24,18 +24,18 @@ use quorate_env::mux::Protocol;
 use quorate_env::net::{EXACT_SCHEME, UNIX_SCHEME};
 use quorate_env::tasks::Task;
 use quorate_env::{Env, Listener};
-use quorate_http::{Certificates, Mounted, Pipe};
+use quorate_http::{Certificates, MountRequest, Pipe};
 use quorate_node::shards::NodeShardingRole;
 use quorate_node::{Config, Node, Passwords, Secret, StartError};
 use quorate_resp::ConfigParameter;
-use quorate_tls::Members;
+use quorate_tls::MemberCipher;
 use tokio::sync::{mpsc, oneshot, watch};
 
 use crate::audit::members;
 use crate::keep_alive::TcpKeepAliveSetting;
 use crate::listen::{self, Listen, ProtocolServers};
 use crate::member::{LOADING_PAUSE, NodeApiProxy};
-use crate::pacer::ConnectionTaskThrottle;
+use crate::pacer::TaskThrottle;
 use crate::places::ConnectionLimits;
 use crate::{etcd, front_threads, live_settings, warnings};
 
@@ -380,7 +380,7 @@ impl Server {
         let mut tasks = warnings::of(&options, &handle, env);
         tasks.push(supervise_buffers(env, &node));
         let io_threads = IoThreads::start(&env.tasks, node.io_threads).map_err(StartError::Io)?;
-        let fronts = ProtocolServers {
+        let protocol_servers = ProtocolServers {
             member: member.clone(),
             resp: Rc::clone(&resp),
             etcd: etcd::server(api, env, &node, &options, separate_http_port(&bound)),
@@ -388,21 +388,21 @@ impl Server {
             http_open: Rc::default(),
             keep_alive,
             capacity,
-            pacer: pacer_for(env, &node),
+            throttle: pacer_for(env, &node),
             io_threads: io_threads.into(),
             audit: audit.clone(),
             is_for_probes: false,
         };
-        member.count_in(&fronts);
+        member.count_in(&protocol_servers);
         let ports = || bound.iter().chain(&for_probes);
         if mode == SimulationMode::Real && ports().any(|(listen, _)| listen.takes(Protocol::Http)) {
-            tasks.extend(tasks_for_http(env, &fronts, opened, mounted));
+            tasks.extend(tasks_for_http(env, &protocol_servers, opened, mounted));
         }
         let addrs = ports().map(|(_, listener)| listener.local_addr()).collect();
-        let listening = accept_all(env, bound, for_probes, &fronts);
+        let listening = accept_all(env, bound, for_probes, &protocol_servers);
         let (env, start) = (env.clone(), start_record(&node));
-        tasks.extend(task_for_shards(&env, &node, &fronts));
-        let ProtocolServers { http, http_open, etcd, .. } = fronts;
+        tasks.extend(task_for_shards(&env, &node, &protocol_servers));
+        let ProtocolServers { http, http_open, etcd, .. } = protocol_servers;
         let http = HttpServerHandle { server: http, shutdown: http_shutdown, open: http_open };
         let server = move |node: Node| {
             tasks.extend(show_users(&env, &node, password, http_users, for_nodes));
@@ -528,16 +528,16 @@ fn handle_for(env: &Env, api: &Rc<dyn Api>) -> Handle {
 
 fn tasks_for_http(
     env: &Env,
-    fronts: &ProtocolServers,
+    protocol_servers: &ProtocolServers,
     pipes: mpsc::Receiver<Pipe>,
-    mounted: mpsc::Receiver<Mounted>,
+    mounted: mpsc::Receiver<MountRequest>,
 ) -> [Task; 5] {
     [
-        Box::pin(fronts.http.keep_history()),
-        listen::accept_pipes(env, pipes, fronts),
-        listen::dial_members(env, fronts),
-        listen::note_denials(fronts),
-        etcd::serve_gateway(env, mounted, fronts),
+        Box::pin(protocol_servers.http.keep_history()),
+        listen::accept_pipes(env, pipes, protocol_servers),
+        listen::dial_members(env, protocol_servers),
+        listen::note_denials(protocol_servers),
+        etcd::serve_gateway(env, mounted, protocol_servers),
     ]
 }
 
@@ -546,14 +546,14 @@ fn accept_all(
     env: &Env,
     bound: Vec<BoundListener>,
     for_probes: Option<BoundListener>,
-    fronts: &ProtocolServers,
+    protocol_servers: &ProtocolServers,
 ) -> watch::Sender<()> {
     let listening = watch::Sender::new(());
     let beside = beside(env, &bound);
     let for_clients = bound.into_iter().chain(beside).map(|port| (port, false));
     for ((listen, listener), is_for_probes) in for_clients.chain(for_probes.map(|it| (it, true))) {
-        let fronts = ProtocolServers { is_for_probes, ..fronts.clone() };
-        let accepting = listen::accept(env.clone(), listen, listener, fronts);
+        let protocol_servers = ProtocolServers { is_for_probes, ..protocol_servers.clone() };
+        let accepting = listen::accept(env.clone(), listen, listener, protocol_servers);
         env.tasks.spawn(Box::pin(while_held(listening.subscribe(), accepting)));
     }
     listening
@@ -661,13 +661,13 @@ async fn follow_topology(
 
 /// Returns a task that waits until the node is sharded, and then tracks shard changes and runs the
 /// additional threads for Redis connections. Returns `None` if the node does not support sharding.
-fn task_for_shards(env: &Env, node: &Config, fronts: &ProtocolServers) -> Option<Task> {
+fn task_for_shards(env: &Env, node: &Config, protocol_servers: &ProtocolServers) -> Option<Task> {
     if node.sharding == NodeShardingRole::Unsupported {
         return None;
     }
     let count = node.front_thread_count(env.tasks.usage().map(|usage| usage.cores));
-    let following = follow_shards(fronts, count);
-    let (member, resp) = (fronts.member.clone(), Rc::clone(&fronts.resp));
+    let following = follow_shards(protocol_servers, count);
+    let (member, resp) = (protocol_servers.member.clone(), Rc::clone(&protocol_servers.resp));
     let running = front_threads::run(env.clone(), member, resp, count);
     Some(Box::pin(first(following, async {
         running.await;
@@ -677,8 +677,8 @@ fn task_for_shards(env: &Env, node: &Config, fronts: &ProtocolServers) -> Option
 
 /// Returns a task that, once the node is sharded, reserves file descriptors for the shards and
 /// notifies the Redis server of shard leader changes.
-fn follow_shards(fronts: &ProtocolServers, front_threads: usize) -> Task {
-    let ProtocolServers { member, capacity, resp, .. } = fronts.clone();
+fn follow_shards(protocol_servers: &ProtocolServers, front_threads: usize) -> Task {
+    let ProtocolServers { member, capacity, resp, .. } = protocol_servers.clone();
     Box::pin(async move {
         let machine = member.with_shards().await;
         capacity.make_for_shards(machine.members().len());
@@ -710,7 +710,7 @@ fn encrypting(env: &Env, secret: Secret) -> Result<Secret, ServeError> {
     if secret.is_empty() || secret.cipher().is_some() {
         return Ok(secret);
     }
-    let members = Members::new(env).map_err(StartError::Io)?;
+    let members = MemberCipher::new(env).map_err(StartError::Io)?;
     Ok(secret.encrypted_by(Arc::new(members)))
 }
 
@@ -744,12 +744,8 @@ fn capacity_for(env: &Env, config: &Config, wanted: usize) -> (Rc<ConnectionLimi
 }
 
 /// Creates the throttle that keeps client connections from delaying the traffic between members.
-fn pacer_for(env: &Env, config: &Config) -> Rc<ConnectionTaskThrottle> {
-    ConnectionTaskThrottle::new(
-        Arc::clone(&env.tasks),
-        Arc::clone(&env.clock),
-        config.buffers.clone(),
-    )
+fn pacer_for(env: &Env, config: &Config) -> Rc<TaskThrottle> {
+    TaskThrottle::new(Arc::clone(&env.tasks), Arc::clone(&env.clock), config.buffers.clone())
 }
 
 /// Returns the `CONFIG GET` settings that apply only to this node.

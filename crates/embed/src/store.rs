@@ -12,7 +12,7 @@ use quorate_api::limits::{DATABASES, IDEMPOTENCY_KEY_BYTES_MAX};
 use quorate_api::{Consistency, Idempotency, OwnedArgs, OwnedCall, Reply, Status};
 use tokio::sync::oneshot;
 
-use crate::delivery::BlockingReplyAckTracker;
+use crate::delivery::AckTracker;
 use crate::end::SharedStopReason;
 use crate::error::Error;
 use crate::plan::NodeStartConfig;
@@ -39,7 +39,7 @@ pub(crate) struct NodeThreadChannel {
 
 /// The options that a `Store` handle applies to each of its requests.
 #[derive(Clone, Debug)]
-struct StoreRequestOptions {
+struct RequestOptions {
     consistency: Consistency,
     timeout: Duration,
     db: u8,
@@ -63,7 +63,7 @@ struct StoreRequestOptions {
 #[derive(Clone, Debug)]
 pub struct Store {
     link: Arc<NodeThreadChannel>,
-    options: StoreRequestOptions,
+    options: RequestOptions,
 }
 
 impl Store {
@@ -75,7 +75,7 @@ impl Store {
     ) -> Self {
         let (sequence, by_name) = (AtomicU64::new(0), plan.by_name);
         let link = NodeThreadChannel { requests, client, sequence, ending, by_name };
-        let options = StoreRequestOptions {
+        let options = RequestOptions {
             consistency: Consistency::Configured,
             timeout: TIMEOUT,
             db: 0,
@@ -138,7 +138,7 @@ impl Store {
         self.with(|options| options.key = None)
     }
 
-    fn with(&self, change: impl FnOnce(&mut StoreRequestOptions)) -> Self {
+    fn with(&self, change: impl FnOnce(&mut RequestOptions)) -> Self {
         let mut clone = self.clone();
         change(&mut clone.options);
         clone
@@ -201,7 +201,7 @@ impl Store {
 
     /// Validates the database, command name and argument count, and builds a call from `args`.
     pub(crate) fn owned(&self, args: OwnedArgs) -> Result<OwnedCall, Error> {
-        let StoreRequestOptions { db, consistency, .. } = self.options;
+        let RequestOptions { db, consistency, .. } = self.options;
         if db >= DATABASES {
             let text = format!("database {db} is out of range; use 0 to {}", DATABASES - 1);
             return Err(Error::invalid(text));
@@ -243,7 +243,7 @@ impl Store {
         let reply = match &submission {
             CommandOrTransaction::Call(call) if consumes(&call.as_call()) => {
                 let (caller, receipt) =
-                    BlockingReplyAckTracker::new(Pop::of(call.db, call.spec, call.args.as_args()));
+                    AckTracker::new(Pop::of(call.db, call.spec, call.args.as_args()));
                 let reply = self
                     .ask(|answer| StoreRequest::Consume(submission, caller, timeout, answer))
                     .await;

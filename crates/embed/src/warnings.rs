@@ -37,7 +37,7 @@ pub(crate) fn of(options: &Options, node: &Handle, env: &Env) -> Vec<Task> {
 
 /// Periodically logs a warning for each certificate that has expired or expires soon.
 async fn of_certificates(certificates: Certificates, clock: Arc<dyn Clock>) {
-    let mut warned = CertificateExpiryWarnings::default();
+    let mut warned = ExpiryWarnings::default();
     // End the task if the node has no certificates, because none can be added while the node runs.
     while let all @ [_, ..] = certificates().as_slice() {
         for (file, expiry) in warned.due(all, clock.wall_ms(), clock.now()) {
@@ -54,9 +54,9 @@ async fn of_certificates(certificates: Certificates, clock: Arc<dyn Clock>) {
 
 /// Maps each certificate file to the time of its last warning, and whether it had expired by then.
 #[derive(Default)]
-struct CertificateExpiryWarnings(BTreeMap<String, (Mono, bool)>);
+struct ExpiryWarnings(BTreeMap<String, (Mono, bool)>);
 
-impl CertificateExpiryWarnings {
+impl ExpiryWarnings {
     fn due(&mut self, all: &[Certificate], wall_ms: u64, now: Mono) -> Vec<(String, Expiry)> {
         let mut due = Vec::new();
         for Certificate { file, expires_s, .. } in all {
@@ -113,7 +113,7 @@ mod tests {
         const HOUR_S: u64 = 60 * 60;
         let expires_s = i64::try_from((20 * 24 + 5) * HOUR_S).unwrap();
         let all = [Certificate { file: "a.pem".to_owned(), expires_s, names: Vec::new() }];
-        let (mut warned, mut said) = (CertificateExpiryWarnings::default(), Vec::new());
+        let (mut warned, mut said) = (ExpiryWarnings::default(), Vec::new());
         for hour in 0..21 * 24 {
             let now = Mono(Duration::from_secs(hour * HOUR_S));
             let due = warned.due(&all, hour * HOUR_S * 1000 + 1000, now);

@@ -11,7 +11,7 @@ pub struct EngineOwner(Arc<Mutex<Option<Box<dyn Engine>>>>);
 
 impl std::fmt::Debug for EngineOwner {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("Lender")
+        f.write_str("EngineOwner")
     }
 }
 
@@ -34,7 +34,7 @@ pub struct BorrowedEngine {
 
 impl std::fmt::Debug for BorrowedEngine {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "Lent(at {})", self.applied())
+        write!(f, "BorrowedEngine(at {})", self.applied())
     }
 }
 

@@ -55,13 +55,13 @@ impl RangeRedirect {
 
 impl std::fmt::Debug for RangeRedirect {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "Diversion({:?})", self.range)
+        write!(f, "RangeRedirect({:?})", self.range)
     }
 }
 
 impl std::fmt::Debug for ScratchEngine {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "Scratch(at {})", self.applied)
+        write!(f, "ScratchEngine(at {})", self.applied)
     }
 }
 

@@ -81,7 +81,7 @@ impl FetchJob {
 
 impl fmt::Debug for FetchJob {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Fetch")
+        f.write_str("FetchJob")
     }
 }
 

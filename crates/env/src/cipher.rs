@@ -29,7 +29,7 @@ pub struct EncryptedStream {
 
 impl std::fmt::Debug for EncryptedStream {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "Encrypted({})", self.stream.peer_addr())
+        write!(f, "EncryptedStream({})", self.stream.peer_addr())
     }
 }
 

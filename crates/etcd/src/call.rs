@@ -23,7 +23,7 @@ use quorate_api::{Answer, CommandId, Consistency, Error, OwnedCall, Reply};
 
 use crate::messages::{Message, TxnRequest};
 use crate::method::Method;
-use crate::peer::{Peer, Size};
+use crate::peer::{Peer, SizeClass};
 use crate::server::Server;
 use crate::status::{Code, Status};
 use crate::wire::{CallTransport, Format};
@@ -222,7 +222,7 @@ impl Call {
         wire: &dyn CallTransport,
         message: &impl Message,
     ) -> Result<(), Status> {
-        wire.send(self.peer.hold(Size::Small, self.format.encode(message)))
+        wire.send(self.peer.hold(SizeClass::Small, self.format.encode(message)))
     }
 
     /// Restricts a command on all keys of a lease to the keys that the caller may currently access.

@@ -25,7 +25,7 @@ use crate::server::Server;
 use crate::services::HealthCriteria;
 use crate::stats::CallRecorder;
 use crate::status::{Code, Status};
-use crate::wire::{CallTransport, Format, Received};
+use crate::wire::{CallTransport, Format, RecvResult};
 use crate::{ETCD_CLUSTER_VERSION, ETCD_VERSION, services};
 
 /// An HTTP response. The body is the first chunk and, for a stream, a channel with the other
@@ -238,7 +238,7 @@ impl Exchange<'_> {
 }
 
 impl CallTransport for Exchange<'_> {
-    fn poll_receive(&self, _: &mut Context<'_>, _: usize) -> Poll<Received> {
+    fn poll_receive(&self, _: &mut Context<'_>, _: usize) -> Poll<RecvResult> {
         let Requests { body, method } = &mut *self.requests.borrow_mut();
         let Some(rest) = body.as_mut().filter(|_| method.is_some_and(Method::has_many_requests))
         else {

@@ -23,8 +23,8 @@ use http::HeaderValue;
 use quorate_api::limits::{ETCD_CONNECTION_CALLS_MAX, HTTP_HEADER_BYTES_MAX};
 use quorate_env::Stream;
 
-use self::cork::Cork;
-use self::windows::{CONNECTION_WINDOW_BYTES, STREAM_WINDOW_BYTES, Windows};
+use self::cork::CorkedStream;
+use self::windows::{CONNECTION_WINDOW_BYTES, FlowControl, STREAM_WINDOW_BYTES};
 use crate::peer::{Origin, Peer, QueuedResponse};
 use crate::server::Server;
 
@@ -51,7 +51,7 @@ const HANDSHAKE_TIME: Duration = Duration::from_secs(10);
 /// The time allowed to log in. A client that misses it gets the same time again to disconnect.
 const LOGIN_TIME: Duration = Duration::from_secs(30);
 
-type Connection = h2::server::Connection<Cork, QueuedResponse>;
+type Connection = h2::server::Connection<CorkedStream, QueuedResponse>;
 
 /// Serves gRPC on `stream` until the client closes it, or the server shuts down. Dropping the
 /// future closes the connection, but writes in progress may still take effect.
@@ -66,7 +66,7 @@ pub async fn serve(server: Rc<Server>, stream: Box<dyn Stream>) {
         clock.sleep(LOADING_PAUSE).await;
     }
     let peer = Rc::new(Peer::new(Origin::of(&stream, server.buffers.account())));
-    let cork = Cork::new(stream);
+    let cork = CorkedStream::new(stream);
     let serving = async { serve_calls(&server, &peer, handshake(&server, &cork).await?).await };
     let _open = ConnectionGuard::new(&server);
     if let Err(error) = cork.sending(pin!(serving)).await {
@@ -90,7 +90,7 @@ impl Drop for ConnectionGuard<'_> {
     }
 }
 
-async fn handshake(server: &Server, cork: &Cork) -> io::Result<Connection> {
+async fn handshake(server: &Server, cork: &CorkedStream) -> io::Result<Connection> {
     let number = |limit: usize| u32::try_from(limit).unwrap_or(u32::MAX);
     let mut handshake = pin!(
         h2::server::Builder::new()
@@ -116,7 +116,7 @@ async fn serve_calls(
     peer: &Rc<Peer>,
     mut connection: Connection,
 ) -> io::Result<()> {
-    let (windows, account) = (Windows::default(), &peer.origin.account);
+    let (windows, account) = (FlowControl::default(), &peer.origin.account);
     let mut calls = FuturesUnordered::new();
     let (mut shut_down, mut is_closing) = (pin!(server.shut_down()), false);
     let is_unwelcome = Cell::new(false);

@@ -25,12 +25,12 @@ const SPACE_PAUSES: (Duration, Duration) = (Duration::from_millis(2), Duration::
 /// The size class of a response. Small responses are counted separately, so that they can overtake
 /// the large responses of their connection.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Size {
+pub(crate) enum SizeClass {
     Small,
     Large,
 }
 
-impl Size {
+impl SizeClass {
     pub(crate) fn of(bytes: usize) -> Self {
         if bytes > OUTPUT_BYTES_PAUSE { Self::Large } else { Self::Small }
     }
@@ -82,7 +82,7 @@ pub(crate) struct Peer {
     events: Arc<Backlog>,
 }
 
-/// A connection's responses of one [`Size`].
+/// A connection's responses of one [`SizeClass`].
 #[derive(Default)]
 struct Responses {
     backlog: Arc<Backlog>,
@@ -128,8 +128,8 @@ impl Peer {
         Actor { protocol: "etcd", addr: self.origin.addr.clone(), user }
     }
 
-    fn responses(&self, size: Size) -> &Responses {
-        if size == Size::Small { &self.small } else { &self.large }
+    fn responses(&self, size: SizeClass) -> &Responses {
+        if size == SizeClass::Small { &self.small } else { &self.large }
     }
 
     /// Returns whether the client has to read some of `backlog` before more is added.
@@ -138,19 +138,19 @@ impl Peer {
     }
 
     /// Returns whether the client has read enough for another response of `size`.
-    pub(crate) fn has_space(&self, size: Size) -> bool {
+    pub(crate) fn has_space(&self, size: SizeClass) -> bool {
         !self.must_read(&self.responses(size).backlog)
     }
 
     /// Waits until the client has read enough to start another call.
     pub(crate) async fn await_call(&self, server: &Server) {
         let _turn = self.next_call.lock().await;
-        pause_while(server, || !self.has_space(Size::Small)).await;
+        pause_while(server, || !self.has_space(SizeClass::Small)).await;
     }
 
     /// Waits for [`Peer::has_space`]. The connection's other waiting responses of the same size
     /// class are blocked until the returned guard is dropped.
-    pub(crate) async fn await_turn(&self, server: &Server, size: Size) -> MutexGuard<'_, ()> {
+    pub(crate) async fn await_turn(&self, server: &Server, size: SizeClass) -> MutexGuard<'_, ()> {
         let turn = self.responses(size).turn.lock().await;
         pause_while(server, || !self.has_space(size)).await;
         turn
@@ -159,7 +159,7 @@ impl Peer {
     /// Waits until the client and the pool have space for a response that copies `bytes` of shared
     /// data. The reply of a read needs only [`Peer::await_turn`], because the node has admitted it.
     pub(crate) async fn await_space(&self, server: &Server, bytes: usize) {
-        let _turn = self.await_turn(server, Size::of(bytes)).await;
+        let _turn = self.await_turn(server, SizeClass::of(bytes)).await;
         pause_while(server, || !self.pool_has_space(bytes)).await;
     }
 
@@ -193,7 +193,7 @@ impl Peer {
     }
 
     /// Counts the response `bytes` as unread until the result is dropped.
-    pub(crate) fn hold(&self, size: Size, bytes: Bytes) -> QueuedResponse {
+    pub(crate) fn hold(&self, size: SizeClass, bytes: Bytes) -> QueuedResponse {
         self.charge(&self.responses(size).backlog, bytes.len(), bytes)
     }
 
@@ -203,7 +203,7 @@ impl Peer {
     }
 
     /// Counts a response while it waits to be encoded.
-    pub(crate) fn reserve(&self, size: Size, bytes: usize) -> QueuedResponse {
+    pub(crate) fn reserve(&self, size: SizeClass, bytes: usize) -> QueuedResponse {
         self.charge(&self.responses(size).backlog, bytes, Bytes::new())
     }
 

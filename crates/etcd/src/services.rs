@@ -20,7 +20,7 @@ pub(crate) use self::cluster::{HealthCriteria, health};
 use crate::call::{Call, LARGE_BYTES};
 use crate::messages::{Done, Message, ResponseHeader};
 use crate::method::Method;
-use crate::peer::Size;
+use crate::peer::SizeClass;
 use crate::status::{Code, Status};
 use crate::wire::CallTransport;
 
@@ -28,7 +28,7 @@ use crate::wire::CallTransport;
 /// not enlarge the future of the frequent calls.
 pub(crate) async fn serve(call: &Call, wire: &dyn CallTransport) -> Result<(), Status> {
     // A client that leaves its responses unread must wait before it causes more.
-    if !call.peer.has_space(Size::Small) {
+    if !call.peer.has_space(SizeClass::Small) {
         Box::pin(call.peer.await_call(&call.server)).await;
     }
     match call.method {
@@ -95,7 +95,7 @@ async fn answer<R: Request + 'static, M: Message>(
     let reply = execute_with_space(call, &command).await?;
     let (header, weight) = (call.server.header(0), reply.weight());
     let response = move || Ok(respond(R::parse(reply)?, header));
-    send(call, wire, Response { weight, is_of_write: command.spec.is_write() }, response).await
+    send(call, wire, ResponseInfo { weight, is_of_write: command.spec.is_write() }, response).await
 }
 
 /// Executes `command`, and returns once its response may be queued. The response's size is known
@@ -104,7 +104,7 @@ async fn execute_with_space(call: &Call, command: &OwnedCall) -> Result<Reply, S
     let mut turn = None;
     loop {
         let reply = call.execute(command).await?;
-        let size = Size::of(reply.weight());
+        let size = SizeClass::of(reply.weight());
         match reply {
             reply if command.spec.is_write() => return Ok(reply),
             // Use Quorate's message, because etcd's message for this code refers to a full store.
@@ -128,7 +128,7 @@ async fn send_report<M: Message>(
 ) -> Result<(), Status> {
     call.peer.await_space(&call.server, weight).await;
     let header = Some(call.server.header(call.server.revision()));
-    send(call, wire, Response { weight, is_of_write: false }, move || Ok(make(header))).await
+    send(call, wire, ResponseInfo { weight, is_of_write: false }, move || Ok(make(header))).await
 }
 
 /// Sends a response that has only a header.
@@ -145,7 +145,7 @@ fn internal(id: CommandId, arguments: &[&[u8]]) -> OwnedCall {
 
 /// The properties of a response that are known before it is built.
 #[derive(Clone, Copy)]
-struct Response {
+struct ResponseInfo {
     /// The approximate size of the response in bytes.
     weight: usize,
     /// True if the response is for a write that has taken effect, so that an error must not claim
@@ -158,11 +158,11 @@ struct Response {
 async fn send<M: Message>(
     call: &Call,
     wire: &dyn CallTransport,
-    Response { weight, is_of_write }: Response,
+    ResponseInfo { weight, is_of_write }: ResponseInfo,
     make: impl FnOnce() -> Result<M, Status> + Send + 'static,
 ) -> Result<(), Status> {
     // The response of a write can't wait. Instead, the connection's next calls wait for it.
-    let size = if is_of_write { Size::Small } else { Size::of(weight) };
+    let size = if is_of_write { SizeClass::Small } else { SizeClass::of(weight) };
     let (format, is_large) = (call.format, weight > LARGE_BYTES);
     let reserved = is_large.then(|| call.peer.reserve(size, weight.min(OUTPUT_BYTES_MAX)));
     let encode = move || {

@@ -13,7 +13,7 @@ use crate::server::Server;
 use crate::status::{Code, Status};
 
 /// A count for each of gRPC's codes, by its number. 0 is success.
-type ByCode = [Cell<u64>; Code::Unauthenticated as usize + 1];
+type CodeCounts = [Cell<u64>; Code::Unauthenticated as usize + 1];
 
 pub(crate) struct Stats {
     /// Open gRPC connections.
@@ -26,20 +26,20 @@ pub(crate) struct Stats {
     pub(crate) received_bytes: Cell<usize>,
     pub(crate) sent_bytes: Cell<usize>,
     /// The statistics of each method, in the order of [`Method::ALL`].
-    methods: Vec<OfMethod>,
+    methods: Vec<MethodStats>,
     /// The failures by status code, including calls of unknown methods.
-    failures: ByCode,
+    failures: CodeCounts,
 }
 
 #[derive(Default)]
-struct OfMethod {
+struct MethodStats {
     begun: Cell<u64>,
-    ended: ByCode,
+    ended: CodeCounts,
     /// The latency of calls that have a single response.
     durations: OnceCell<Histogram>,
 }
 
-fn count(counts: &ByCode, number: usize) {
+fn count(counts: &CodeCounts, number: usize) {
     counts.get(number).inspect(|count| count.update(|count| count + 1));
 }
 
@@ -51,8 +51,8 @@ impl Stats {
             failed_writes: Cell::default(),
             received_bytes: Cell::default(),
             sent_bytes: Cell::default(),
-            methods: Method::ALL.iter().map(|_| OfMethod::default()).collect(),
-            failures: ByCode::default(),
+            methods: Method::ALL.iter().map(|_| MethodStats::default()).collect(),
+            failures: CodeCounts::default(),
         }
     }
 
@@ -62,7 +62,7 @@ impl Stats {
     }
 
     /// The methods that were called.
-    fn used(&self) -> impl Iterator<Item = (Method, &OfMethod)> {
+    fn used(&self) -> impl Iterator<Item = (Method, &MethodStats)> {
         Method::ALL.iter().copied().zip(&self.methods).filter(|(_, it)| it.begun.get() > 0)
     }
 }

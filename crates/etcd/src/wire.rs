@@ -22,7 +22,7 @@ const JSON_VALUES_PER_OP: usize = 16;
 /// The transport of one call's requests and responses. Several futures of one task share it.
 pub(crate) trait CallTransport {
     /// The next request, which may have `bytes_max` bytes; `None` after the last one.
-    fn poll_receive(&self, cx: &mut Context<'_>, bytes_max: usize) -> Poll<Received>;
+    fn poll_receive(&self, cx: &mut Context<'_>, bytes_max: usize) -> Poll<RecvResult>;
     /// Returns whether the next request waits for the node's memory, and not for the client.
     fn awaits_memory(&self) -> bool;
     /// Resolves when the client has read enough for another response.
@@ -31,7 +31,7 @@ pub(crate) trait CallTransport {
     fn send(&self, response: QueuedResponse) -> Result<(), Status>;
 }
 
-pub(crate) type Received = Result<Option<Bytes>, Status>;
+pub(crate) type RecvResult = Result<Option<Bytes>, Status>;
 
 /// The encoding of a call's messages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -124,10 +124,10 @@ fn count_txn(txn: &[u8], depth: usize, left: &mut usize) -> Result<(), Status> {
     })
 }
 
-type Visit<'a> = dyn FnMut(u32, &[u8]) -> Result<(), Status> + 'a;
+type FieldVisitor<'a> = dyn FnMut(u32, &[u8]) -> Result<(), Status> + 'a;
 
 /// Visits the length-delimited fields of `message`.
-fn each_field(mut message: &[u8], visit: &mut Visit<'_>) -> Result<(), Status> {
+fn each_field(mut message: &[u8], visit: &mut FieldVisitor<'_>) -> Result<(), Status> {
     while !message.is_empty() {
         let (tag, wire) = decode_key(&mut message).map_err(undecodable)?;
         if wire != WireType::LengthDelimited {

@@ -9,7 +9,7 @@ use quorate_api::buffers::Charge;
 use quorate_api::limits::OUTPUT_BYTES_MAX;
 use serde::Serialize;
 
-use crate::charged::{self, WhenFull};
+use crate::charged::{self, OverflowPolicy};
 use crate::client::Client;
 use crate::dashboard;
 use crate::error::Problem;
@@ -65,7 +65,7 @@ pub(crate) fn text(body: impl Into<Body>) -> Response {
 /// # Errors
 /// The buffer pool has no memory for the response.
 pub(crate) fn json(client: &Client, value: &impl Serialize) -> Result<Response, Problem> {
-    json_charged(client.account().charge(0), WhenFull::Refuse, value)
+    json_charged(client.account().charge(0), OverflowPolicy::Refuse, value)
 }
 
 /// Returns 200 with the JSON that `shape` builds from a reply of any size. A large reply is encoded
@@ -78,14 +78,14 @@ pub(crate) async fn json_of<T: Serialize>(
     reply: Reply,
     shape: impl FnOnce(Reply) -> Result<T, Problem> + Send + 'static,
 ) -> Result<Response, Problem> {
-    json_of_any(client, reply, WhenFull::Refuse, shape).await
+    json_of_any(client, reply, OverflowPolicy::Refuse, shape).await
 }
 
 /// Like [`json_of`], for a reply that may belong to a write.
 pub(crate) async fn json_of_any<T: Serialize>(
     client: &Client,
     reply: Reply,
-    when_full: WhenFull,
+    overflow_policy: OverflowPolicy,
     shape: impl FnOnce(Reply) -> Result<T, Problem> + Send + 'static,
 ) -> Result<Response, Problem> {
     let weight = reply.weight();
@@ -93,15 +93,16 @@ pub(crate) async fn json_of_any<T: Serialize>(
         return Err(charged::too_large());
     }
     let charge = client.account().charge(weight);
-    client.work(weight, move || json_charged(charge, when_full, &shape(reply)?)).await
+    client.work(weight, move || json_charged(charge, overflow_policy, &shape(reply)?)).await
 }
 
 /// Like [`json`], for a job on a worker thread.
 pub(crate) fn json_charged(
     charge: Charge,
-    when_full: WhenFull,
+    overflow_policy: OverflowPolicy,
     value: &impl Serialize,
 ) -> Result<Response, Problem> {
-    let body = charged::encode(charge, when_full, |out| Ok(serde_json::to_writer(out, value)?))?;
+    let body =
+        charged::encode(charge, overflow_policy, |out| Ok(serde_json::to_writer(out, value)?))?;
     Ok(content("application/json", body))
 }

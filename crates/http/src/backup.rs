@@ -31,7 +31,8 @@ const INDEX: HeaderName = HeaderName::from_static("quorate-index");
 async fn back_up(RequestClient(client): RequestClient, uri: Uri) -> Result<Response, Problem> {
     let backup = client.back_up(query::consistency(&uri)?).await?;
     let index = backup.index;
-    let mut response = answer::content("application/octet-stream", Body::new(Pieces(backup)));
+    let mut response =
+        answer::content("application/octet-stream", Body::new(StreamingBody(backup)));
     let headers = response.headers_mut();
     headers.insert(INDEX, HeaderValue::from(index));
     headers.insert(header::CACHE_CONTROL, HeaderValue::from_static("no-store"));
@@ -40,9 +41,9 @@ async fn back_up(RequestClient(client): RequestClient, uri: Uri) -> Result<Respo
 
 /// A body that is produced while it is read. After an error the connection is closed, so that the
 /// client notices that the file is incomplete.
-struct Pieces(Backup);
+struct StreamingBody(Backup);
 
-impl hyper::body::Body for Pieces {
+impl hyper::body::Body for StreamingBody {
     type Data = Bytes;
     type Error = quorate_api::Error;
 

@@ -15,18 +15,18 @@ use crate::error::{Problem, ProblemKind};
 
 /// A lock that lets only one body for the Redis front-end at a time wait for memory or overdraw the
 /// buffer pool.
-pub(crate) type PipeTurn = Arc<Mutex<()>>;
+pub(crate) type OverdraftLock = Arc<Mutex<()>>;
 
 /// A request body, which is charged to its connection until it is dropped.
 #[derive(Debug)]
-pub(crate) struct HeldBody {
+pub(crate) struct ChargedBody {
     /// The contents of the body.
     pub(crate) bytes: Bytes,
     charge: Charge,
-    pipe_turn: Option<OwnedMutexGuard<()>>,
+    overdraft_lock: Option<OwnedMutexGuard<()>>,
 }
 
-impl HeldBody {
+impl ChargedBody {
     /// Lets another request overdraw the pool, while this body stays charged. A handler must call
     /// this before it waits for other clients.
     pub(crate) fn release_overdraft(&mut self) {
@@ -35,12 +35,12 @@ impl HeldBody {
         }
     }
 
-    async fn grow(&mut self, bytes: usize, pipe_turn: Option<&PipeTurn>) {
+    async fn grow(&mut self, bytes: usize, overdraft_lock: Option<&OverdraftLock>) {
         if bytes <= self.charge.bytes() {
             return;
         }
         let pool = self.charge.account().pool();
-        match pipe_turn.filter(|_| self.pipe_turn.is_none()) {
+        match overdraft_lock.filter(|_| self.overdraft_lock.is_none()) {
             None => self.charge.grow(bytes).await,
             // A body that clearly fits must not wait for a slow client that holds the lock.
             Some(_) if bytes <= UNREAD_BYTES_FREE || pool.used() + bytes <= pool.limit() / 2 => {
@@ -49,7 +49,7 @@ impl HeldBody {
             Some(turn) => {
                 let turn = Arc::clone(turn).lock_owned().await;
                 self.charge.grow(bytes).await;
-                self.pipe_turn = self.charge.is_overdrawn().then_some(turn);
+                self.overdraft_lock = self.charge.is_overdrawn().then_some(turn);
             }
         }
     }
@@ -63,14 +63,14 @@ pub(crate) async fn read(
     client: &Client,
     body: Body,
     bytes_max: usize,
-) -> Result<HeldBody, Problem> {
+) -> Result<ChargedBody, Problem> {
     read_charged(client.account(), body, bytes_max, None).await
 }
 
 /// Like [`read`], for commands that are piped into the Redis front-end. That front-end may need the
-/// pool's overdraft to receive the commands, so the body holds the [`PipeTurn`] instead.
-pub(crate) async fn read_for_pipe(client: &Client, body: Body) -> Result<HeldBody, Problem> {
-    let turn = Some(&client.pipe_turn);
+/// pool's overdraft to receive the commands, so the body holds the [`OverdraftLock`] instead.
+pub(crate) async fn read_for_pipe(client: &Client, body: Body) -> Result<ChargedBody, Problem> {
+    let turn = Some(&client.overdraft_lock);
     let mut held = read_charged(client.account(), body, COMMAND_BYTES_MAX, turn).await?;
     held.release_overdraft();
     Ok(held)
@@ -81,15 +81,16 @@ pub(crate) async fn read_charged(
     account: &Account,
     mut body: Body,
     bytes_max: usize,
-    pipe_turn: Option<&PipeTurn>,
-) -> Result<HeldBody, Problem> {
+    overdraft_lock: Option<&OverdraftLock>,
+) -> Result<ChargedBody, Problem> {
     let announced = usize::try_from(body.size_hint().lower()).unwrap_or(usize::MAX);
     if announced > bytes_max {
         return Err(too_large(bytes_max));
     }
-    let mut held = HeldBody { bytes: Bytes::new(), charge: account.charge(0), pipe_turn: None };
-    held.grow(reservation(announced, 0), pipe_turn).await;
-    let mut pieces = Pieces::None;
+    let mut held =
+        ChargedBody { bytes: Bytes::new(), charge: account.charge(0), overdraft_lock: None };
+    held.grow(reservation(announced, 0), overdraft_lock).await;
+    let mut pieces = BodyChunks::None;
     let mut length = 0_usize;
     while let Some(frame) = body.frame().await {
         let frame = frame
@@ -99,10 +100,10 @@ pub(crate) async fn read_charged(
         if length > bytes_max {
             return Err(too_large(bytes_max));
         }
-        held.grow(reservation(announced, length).max(length), pipe_turn).await;
+        held.grow(reservation(announced, length).max(length), overdraft_lock).await;
         pieces = pieces.with(data);
     }
-    Ok(HeldBody { bytes: pieces.join(), ..held })
+    Ok(ChargedBody { bytes: pieces.join(), ..held })
 }
 
 fn too_large(bytes_max: usize) -> Problem {
@@ -114,13 +115,13 @@ fn too_large(bytes_max: usize) -> Problem {
 }
 
 /// The parts of a body. A body in one part is not copied.
-enum Pieces {
+enum BodyChunks {
     None,
     One(Bytes),
     Many(BytesMut),
 }
 
-impl Pieces {
+impl BodyChunks {
     fn with(self, data: Bytes) -> Self {
         match self {
             Self::None => Self::One(data),

@@ -13,7 +13,7 @@ const UNCOUNTED_BYTES_MAX: usize = 256 * 1024;
 
 /// What happens to a response that grows while the pool is above its ceiling.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum WhenFull {
+pub(crate) enum OverflowPolicy {
     /// The request fails. This is only correct for a request that changes nothing.
     Refuse,
     /// The response is sent anyway.
@@ -22,11 +22,15 @@ pub(crate) enum WhenFull {
 
 /// Changes `charge` from the size of a reply to the size of its response. The node has admitted the
 /// reply, so only a response that is much larger than the reply can be refused.
-fn resize(charge: &mut Charge, bytes: usize, when_full: WhenFull) -> Result<(), Problem> {
+fn resize(
+    charge: &mut Charge,
+    bytes: usize,
+    overflow_policy: OverflowPolicy,
+) -> Result<(), Problem> {
     if bytes > OUTPUT_BYTES_MAX {
         return Err(too_large());
     }
-    if when_full == WhenFull::Refuse && bytes > 2 * charge.bytes() {
+    if overflow_policy == OverflowPolicy::Refuse && bytes > 2 * charge.bytes() {
         charge.account().check_reply(bytes - charge.bytes())?;
     }
     charge.set(bytes);
@@ -43,15 +47,15 @@ pub(crate) fn attach(charge: Charge, bytes: Bytes) -> Bytes {
 /// each byte of a value, so a large output is measured first, and `write` is then called again.
 pub(crate) fn encode(
     mut charge: Charge,
-    when_full: WhenFull,
-    write: impl Fn(&mut Counter) -> io::Result<()>,
+    overflow_policy: OverflowPolicy,
+    write: impl Fn(&mut CountingWriter) -> io::Result<()>,
 ) -> Result<Bytes, Problem> {
-    let mut out = Counter { kept: Vec::new(), kept_max: UNCOUNTED_BYTES_MAX, count: 0 };
+    let mut out = CountingWriter { kept: Vec::new(), kept_max: UNCOUNTED_BYTES_MAX, count: 0 };
     let written = write(&mut out);
-    resize(&mut charge, out.count, when_full)?;
+    resize(&mut charge, out.count, overflow_policy)?;
     written.map_err(|_| Problem::unexpected_reply())?;
     if out.kept.len() < out.count {
-        out = Counter { kept: Vec::with_capacity(out.count), kept_max: out.count, count: 0 };
+        out = CountingWriter { kept: Vec::with_capacity(out.count), kept_max: out.count, count: 0 };
         write(&mut out).map_err(|_| Problem::unexpected_reply())?;
     }
     Ok(attach(charge, out.kept.into()))
@@ -67,13 +71,13 @@ pub(crate) fn too_large() -> Problem {
 
 /// A writer that counts all bytes, keeps the first `kept_max`, and fails at the response size
 /// limit.
-pub(crate) struct Counter {
+pub(crate) struct CountingWriter {
     kept: Vec<u8>,
     kept_max: usize,
     count: usize,
 }
 
-impl io::Write for Counter {
+impl io::Write for CountingWriter {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         self.write_all(bytes).map(|()| bytes.len())
     }
@@ -116,8 +120,10 @@ mod tests {
     fn a_response_is_charged_by_its_encoded_size_until_its_last_reference_is_dropped() {
         const PART: usize = UNCOUNTED_BYTES_MAX;
         let account = Account::default();
-        let write = |out: &mut Counter| (0..4).try_for_each(|n| out.write_all(&vec![n; PART]));
-        let end = encode(account.charge(7), WhenFull::Refuse, write).unwrap().slice(4 * PART - 1..);
+        let write =
+            |out: &mut CountingWriter| (0..4).try_for_each(|n| out.write_all(&vec![n; PART]));
+        let end =
+            encode(account.charge(7), OverflowPolicy::Refuse, write).unwrap().slice(4 * PART - 1..);
         assert_eq!((&*end, account.bytes()), (&[3][..], 4 * PART));
         drop(end);
         assert_eq!(account.bytes(), 0);
@@ -125,7 +131,7 @@ mod tests {
 
     #[test]
     fn an_oversized_response_fails_at_the_limit_without_being_buffered() {
-        let endless = encode(Account::default().charge(0), WhenFull::Send, |out| {
+        let endless = encode(Account::default().charge(0), OverflowPolicy::Send, |out| {
             loop {
                 assert!(out.count <= OUTPUT_BYTES_MAX && out.kept.len() <= UNCOUNTED_BYTES_MAX);
                 out.write_all(&[0; 1000])?;

@@ -28,7 +28,7 @@ use quorate_env::{Clock, Env};
 use tokio::io::DuplexStream;
 use tokio::sync::{mpsc, watch};
 
-use crate::body::PipeTurn;
+use crate::body::OverdraftLock;
 use crate::charged;
 use crate::error::{Problem, ProblemKind};
 use crate::history::sample::Samples;
@@ -58,7 +58,7 @@ pub(crate) struct Client {
     pub(crate) clock: Option<Arc<dyn Clock>>,
     pub(crate) env: Option<Env>,
     certificates: Option<Certificates>,
-    pub(crate) pipe_turn: PipeTurn,
+    pub(crate) overdraft_lock: OverdraftLock,
     worker: Arc<Worker>,
     pub(crate) audit: Audit,
     pub(crate) tap: Tap,
@@ -151,7 +151,7 @@ impl Client {
             clock: options.clock.clone(),
             env: options.env.clone(),
             certificates: options.certificates.clone(),
-            pipe_turn: PipeTurn::default(),
+            overdraft_lock: OverdraftLock::default(),
             worker: Arc::default(),
             audit: options.audit.clone(),
             tap: options.tap.clone(),

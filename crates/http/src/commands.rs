@@ -17,11 +17,11 @@ use axum::response::Response;
 use axum::routing::post;
 use quorate_api::{CommandId, Consistency, Reply, Spec};
 
-use self::link::{Link, ReadError};
+use self::link::{ReadError, RespConnection};
 use self::output::Output;
 use self::request::{Commands, Watch};
 pub(crate) use self::text::read_text;
-use crate::charged::WhenFull;
+use crate::charged::OverflowPolicy;
 use crate::client::{Client, RequestClient};
 use crate::error::{Problem, ProblemKind};
 use crate::peer::Peer;
@@ -63,7 +63,7 @@ async fn run(RequestClient(client): RequestClient, request: Request) -> Result<R
         client.may_run(CommandId::Multi, &[])?;
         client.may_run(CommandId::Exec, &[])?;
     }
-    let mut link = Link::new(client.connect(peer)?);
+    let mut link = RespConnection::new(client.connect(peer)?);
     if asked.db != 0 {
         prepare(&mut link, &[b"SELECT", asked.db.to_string().as_bytes()]).await?;
     }
@@ -73,7 +73,7 @@ async fn run(RequestClient(client): RequestClient, request: Request) -> Result<R
     }
     let (count, commands) = (asked.commands.0.len(), asked.commands.0);
     let send = move || {
-        let policies = Vec::from_iter(commands.iter().map(|command| when_full(&command.0)));
+        let policies = Vec::from_iter(commands.iter().map(|command| overflow_policy(&command.0)));
         commands.into_iter().for_each(|command| link.send(&command.0));
         (link, policies)
     };
@@ -88,13 +88,13 @@ async fn run(RequestClient(client): RequestClient, request: Request) -> Result<R
 }
 
 /// Returns whether the reply of `command` may be dropped when the buffer pool is overdrawn.
-fn when_full(command: &[impl AsRef<[u8]>]) -> WhenFull {
+fn overflow_policy(command: &[impl AsRef<[u8]>]) -> OverflowPolicy {
     let spec = command.first().and_then(|name| quorate_api::command::lookup(name.as_ref()));
-    if spec.is_some_and(Spec::is_write) { WhenFull::Send } else { WhenFull::Refuse }
+    if spec.is_some_and(Spec::is_write) { OverflowPolicy::Send } else { OverflowPolicy::Refuse }
 }
 
 /// Runs a setup command that must succeed before any of the caller's commands is sent.
-async fn prepare(link: &mut Link, command: &[&[u8]]) -> Result<(), Problem> {
+async fn prepare(link: &mut RespConnection, command: &[&[u8]]) -> Result<(), Problem> {
     link.send(command);
     let why = match link.error().await {
         Ok(None) => return Ok(()),
@@ -118,7 +118,12 @@ async fn prepare(link: &mut Link, command: &[&[u8]]) -> Result<(), Problem> {
 ///
 /// Order matters: EXEC succeeds only if the keys were not changed since WATCH. So they still have
 /// the revisions that are read after WATCH.
-async fn watch(client: &Client, link: &mut Link, db: u8, all: &[Watch]) -> Result<(), Problem> {
+async fn watch(
+    client: &Client,
+    link: &mut RespConnection,
+    db: u8,
+    all: &[Watch],
+) -> Result<(), Problem> {
     if all.is_empty() {
         return Ok(());
     }
@@ -147,7 +152,11 @@ fn changed(why: &str) -> Problem {
 }
 
 /// Translates the next `count` replies to JSON, and writes them to `output`.
-async fn replies(link: &mut Link, count: usize, output: &mut Output<'_>) -> Result<(), Problem> {
+async fn replies(
+    link: &mut RespConnection,
+    count: usize,
+    output: &mut Output<'_>,
+) -> Result<(), Problem> {
     for _ in 0..count {
         output.begin_reply();
         match translate::reply(link, output).await {
@@ -161,7 +170,11 @@ async fn replies(link: &mut Link, count: usize, output: &mut Output<'_>) -> Resu
 
 /// Sends EXEC for the `count` queued commands. If the whole transaction fails, each command without
 /// its own error gets the transaction's error.
-async fn execute(link: &mut Link, count: usize, output: &mut Output<'_>) -> Result<(), Problem> {
+async fn execute(
+    link: &mut RespConnection,
+    count: usize,
+    output: &mut Output<'_>,
+) -> Result<(), Problem> {
     let broken = |why| match why {
         ReadError::Malformed => Problem::unexpected_reply(),
         ReadError::Closed => Problem::new(

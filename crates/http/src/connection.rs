@@ -25,7 +25,7 @@ use tokio::sync::watch;
 use crate::client::Stats;
 use crate::peer::Peer;
 use crate::server::Server;
-use departure::Departure;
+use departure::DisconnectCheck;
 use progress::{Progress, WatchedBody, WatchedStream};
 pub(crate) use watchdog::TimeLimits;
 
@@ -80,8 +80,8 @@ async fn serve_as(offer: Service, server: Arc<Server>, mut peer: Peer, stream: B
     let _open = ConnectionGuard::new(Arc::clone(&server.client.stats));
     let mut shut_down = pin!(shut_down(server.shutdown.clone()));
     let mut overdue = pin!(watchdog::overdue(server.time.clone(), Arc::clone(&progress)));
-    let departure = Departure::new(server.client.clock.clone());
-    let io = TokioIo::new(WatchedStream::new(stream, Arc::clone(&progress), departure));
+    let disconnect_check = DisconnectCheck::new(server.client.clock.clone());
+    let io = TokioIo::new(WatchedStream::new(stream, Arc::clone(&progress), disconnect_check));
     let service = service_fn(|request: Request<Incoming>| {
         progress.request_begins();
         let (server, progress) = (Arc::clone(&server), Arc::clone(&progress));

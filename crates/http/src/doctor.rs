@@ -78,7 +78,7 @@ async fn of_leader(client: &Client, own: &Report) -> Option<Report> {
     Some(own.as_seen_by_leader(&status))
 }
 
-fn clocks<'a>(own: &'a Report, figures: &'a Figures) -> Vec<rules::Clock<'a>> {
+fn clocks<'a>(own: &'a Report, figures: &'a Figures) -> Vec<rules::ClockOffset<'a>> {
     #[expect(clippy::cast_possible_truncation, reason = "it saturates")]
     let clock = |(id, ahead_s): (_, f64)| (id, ((ahead_s * 1000.0) as i64, MESSAGE_MS));
     figures.numbers(CLOCK_AHEAD).map(clock).chain([(own.id.as_str(), (0, 0))]).collect()

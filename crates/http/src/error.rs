@@ -117,10 +117,10 @@ impl ProblemKind {
 
 /// An error that is sent to the client as an RFC 9457 problem response.
 #[derive(Debug)]
-pub(crate) struct Problem(Box<Content>);
+pub(crate) struct Problem(Box<ProblemDetails>);
 
 #[derive(Debug)]
-struct Content {
+struct ProblemDetails {
     kind: ProblemKind,
     detail: Cow<'static, str>,
     hint: Option<String>,
@@ -152,7 +152,7 @@ impl Problem {
     pub(crate) fn new(kind: ProblemKind, detail: impl Into<Cow<'static, str>>) -> Self {
         let detail = detail.into();
         let (hint, revision, checks, header) = (None, None, Vec::new(), None);
-        Self(Box::new(Content { kind, detail, hint, revision, checks, header, cause: None }))
+        Self(Box::new(ProblemDetails { kind, detail, hint, revision, checks, header, cause: None }))
     }
 
     /// A request that can't be understood.
@@ -264,7 +264,7 @@ impl From<Failure> for Problem {
 /// Converts the problem that prevented a call from being sent: a node failure or a denial.
 impl From<Problem> for Failure {
     fn from(problem: Problem) -> Self {
-        let Content { cause, detail, .. } = *problem.0;
+        let ProblemDetails { cause, detail, .. } = *problem.0;
         cause.map_or_else(|| Refusal::PermissionDenied(detail.into_owned()).into(), Self::Node)
     }
 }
@@ -344,7 +344,7 @@ const RETRY_AFTER_SECONDS: HeaderValue = HeaderValue::from_static("1");
 
 impl IntoResponse for Problem {
     fn into_response(self) -> Response {
-        let Content { kind, detail, hint, revision, checks, header: extra, .. } = *self.0;
+        let ProblemDetails { kind, detail, hint, revision, checks, header: extra, .. } = *self.0;
         let (status, name, title) = kind.row();
         let members = Members {
             kind: format!("/docs/HTTP.md#{name}"),

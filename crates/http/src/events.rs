@@ -112,19 +112,19 @@ fn put(out: &mut Vec<u8>, run: u64, event: &Event) -> Result<(), serde_json::Err
     Ok(())
 }
 
-type Asking = Pin<Box<dyn Future<Output = Result<AdminReply, Problem>> + Send>>;
+type EventsFuture = Pin<Box<dyn Future<Output = Result<AdminReply, Problem>> + Send>>;
 
 /// A response body that continues until the client disconnects or the node stops.
 struct Stream {
     client: Arc<Client>,
     place: EventPlace,
-    asking: Option<Asking>,
+    asking: Option<EventsFuture>,
     /// The first chunk. It is sent immediately, so that the response's headers are sent too.
     opening: Option<Bytes>,
 }
 
 impl Stream {
-    fn ask(&self) -> Asking {
+    fn ask(&self) -> EventsFuture {
         let (client, place) = (Arc::clone(&self.client), self.place);
         Box::pin(async move { client.ask(AdminRequest::Events { after: Some(place) }).await })
     }

@@ -9,7 +9,7 @@ use quorate_api::limits;
 use serde::Deserialize;
 use serde::de::{DeserializeOwned, Error as _, MapAccess, Visitor};
 
-use crate::body::{self, HeldBody};
+use crate::body::{self, ChargedBody};
 use crate::client::{Client, LARGE_BYTES};
 use crate::error::{Problem, ProblemKind};
 
@@ -38,8 +38,8 @@ pub(crate) async fn read<T: DeserializeOwned>(
 pub(crate) async fn read_large<T: Send + 'static>(
     client: &Client,
     body: Body,
-    decode: impl FnOnce(&HeldBody) -> Result<T, Problem> + Send + 'static,
-) -> Result<(T, HeldBody), Problem> {
+    decode: impl FnOnce(&ChargedBody) -> Result<T, Problem> + Send + 'static,
+) -> Result<(T, ChargedBody), Problem> {
     let held = body::read(client, body, limits::COMMAND_BYTES_MAX).await?;
     client.work(held.bytes.len(), move || Ok((decode(&held)?, held))).await
 }
@@ -48,7 +48,7 @@ pub(crate) async fn read_large<T: Send + 'static>(
 ///
 /// # Errors
 /// The JSON is not what is expected.
-pub(crate) fn parse<T: DeserializeOwned>(held: &HeldBody, expected: &str) -> Result<T, Problem> {
+pub(crate) fn parse<T: DeserializeOwned>(held: &ChargedBody, expected: &str) -> Result<T, Problem> {
     let bytes = &held.bytes[..];
     // Detect UTF-16. JSON begins with ASCII, so a zero among the first two bytes means that each
     // character has two bytes.

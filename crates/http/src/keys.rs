@@ -29,7 +29,7 @@ const LIMIT_MAX: usize = 1000;
 
 /// The parameters of `KV.LIST`, without the cursor.
 #[derive(Clone, Copy)]
-struct Listing<'a> {
+struct ListOptions<'a> {
     db: u8,
     prefix: &'a [u8],
     separator: &'a [u8],
@@ -39,7 +39,7 @@ struct Listing<'a> {
     consistency: Consistency,
 }
 
-impl Listing<'_> {
+impl ListOptions<'_> {
     async fn read(&self, client: &Client, after: Option<&[u8]>) -> Result<Reply, Problem> {
         let Self { db, prefix, separator, pattern, kind, limit, consistency } = *self;
         let limit = limit.to_string();
@@ -89,7 +89,7 @@ async fn list(RequestClient(client): RequestClient, uri: Uri) -> Result<Response
     if kind.is_some_and(|kind| !types.iter().any(|it| it.as_bytes() == kind)) {
         return Err(Problem::bad(format!("The type must be one of {}.", types.join(", "))));
     }
-    let listing = Listing {
+    let listing = ListOptions {
         db: db(&given)?,
         prefix: given.bytes("prefix").unwrap_or_default(),
         separator: given.bytes("separator").unwrap_or_default(),
@@ -183,14 +183,14 @@ impl Key {
 }
 
 /// The metadata of a key in database 0.
-pub(crate) struct Description {
+pub(crate) struct KeyMetadata {
     /// `None` for a data type of a newer version.
     pub(crate) kind: Option<Kind>,
     pub(crate) revision: u64,
     pub(crate) expires_at_ms: Option<i64>,
 }
 
-impl Description {
+impl KeyMetadata {
     /// Reads the metadata of `key`, or returns `None` if the key does not exist.
     pub(crate) async fn read(
         client: &Client,

@@ -62,7 +62,7 @@ use quorate_cluster::documents::binary;
 
 pub use connection::{Refusal, serve, serve_probe, turn_away};
 pub use guard::authority::is_valid_host;
-pub use mount::{BodyError, Mount, Mounted, MountedAnswer, UnreadBody};
+pub use mount::{BodyError, Mount, MountRequest, MountResponse, UnreadBody};
 pub use options::{Certificates, Options};
 pub use page::{Denial, Page};
 pub use peer::Peer;

@@ -15,7 +15,7 @@ use hyper::body::Frame;
 use quorate_api::Error;
 use tokio::sync::{mpsc, oneshot};
 
-use crate::body::{self, HeldBody};
+use crate::body::{self, ChargedBody};
 use crate::error::{Problem, ProblemKind};
 use crate::peer::Peer;
 
@@ -30,16 +30,16 @@ pub struct Mount {
     /// Returns the JSON body of the 503 response for a path and a reason in the front-end's format.
     pub unavailable: fn(&str, &str) -> Bytes,
     /// The channel that delivers requests to the front-end.
-    pub requests: mpsc::Sender<Mounted>,
+    pub requests: mpsc::Sender<MountRequest>,
 }
 
 /// The response of a [`Mount`]. The body is the first chunk and, for a stream, a channel with the
 /// other chunks.
-pub type MountedAnswer = axum::http::Response<(Bytes, Option<mpsc::Receiver<Bytes>>)>;
+pub type MountResponse = axum::http::Response<(Bytes, Option<mpsc::Receiver<Bytes>>)>;
 
 /// A request for a [`Mount`].
 #[derive(Debug)]
-pub struct Mounted {
+pub struct MountRequest {
     /// The request's method, path and headers.
     pub head: Parts,
     /// The client that sent the request.
@@ -47,7 +47,7 @@ pub struct Mounted {
     /// The request's body.
     pub body: UnreadBody,
     /// The channel for the response. It is closed when the client disconnects.
-    pub respond: oneshot::Sender<MountedAnswer>,
+    pub respond: oneshot::Sender<MountResponse>,
 }
 
 /// A request body that has not been read from the connection yet.
@@ -84,7 +84,7 @@ impl UnreadBody {
     }
 }
 
-impl AsRef<[u8]> for HeldBody {
+impl AsRef<[u8]> for ChargedBody {
     fn as_ref(&self) -> &[u8] {
         &self.bytes
     }
@@ -100,7 +100,7 @@ impl Mount {
         let open_ended = (self.is_open_ended)(head.uri.path()).then(|| peer.open_ended());
         let (respond, answer) = oneshot::channel();
         let body = UnreadBody { peer: Arc::clone(peer), body };
-        let request = Mounted { head, peer: Arc::clone(peer), body, respond };
+        let request = MountRequest { head, peer: Arc::clone(peer), body, respond };
         // Each connection has one request at a time, so the connection limit bounds the waiters.
         let stopped = |_| Error::Stopped { reason: "this node has been shut down".into() };
         self.requests.send(request).await.map_err(stopped)?;

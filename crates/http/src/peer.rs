@@ -28,7 +28,7 @@ pub struct Peer {
     /// The connection's account in the node's buffer pool.
     #[serde(skip)]
     pub account: Account,
-    /// The number of live `OpenEnded` guards.
+    /// The number of live `LongPollGuard` guards.
     #[serde(skip)]
     open_ended: AtomicUsize,
 }
@@ -46,9 +46,9 @@ impl Peer {
     }
 
     /// Marks the current response as one that may take arbitrarily long.
-    pub(crate) fn open_ended(self: &Arc<Self>) -> OpenEnded {
+    pub(crate) fn open_ended(self: &Arc<Self>) -> LongPollGuard {
         self.open_ended.fetch_add(1, Ordering::Relaxed);
-        OpenEnded(Arc::clone(self))
+        LongPollGuard(Arc::clone(self))
     }
 
     pub(crate) fn is_open_ended(&self) -> bool {
@@ -65,27 +65,27 @@ impl Peer {
 /// it exists, inactivity does not close the connection. The connection is closed if the client
 /// closes its sending side or the server shuts down, which drops the handler and the body.
 #[derive(Debug)]
-pub(crate) struct OpenEnded(Arc<Peer>);
+pub(crate) struct LongPollGuard(Arc<Peer>);
 
-impl OpenEnded {
+impl LongPollGuard {
     /// Keeps the mark until `body` has ended.
     pub(crate) fn during(self, body: Body) -> Body {
-        Body::new(OpenEndedBody { body, _mark: self })
+        Body::new(LongPollBody { body, _mark: self })
     }
 }
 
-impl Drop for OpenEnded {
+impl Drop for LongPollGuard {
     fn drop(&mut self) {
         self.0.open_ended.fetch_sub(1, Ordering::Relaxed);
     }
 }
 
-struct OpenEndedBody {
+struct LongPollBody {
     body: Body,
-    _mark: OpenEnded,
+    _mark: LongPollGuard,
 }
 
-impl HttpBody for OpenEndedBody {
+impl HttpBody for LongPollBody {
     type Data = Bytes;
     type Error = axum::Error;
 

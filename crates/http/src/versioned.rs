@@ -21,7 +21,7 @@ use serde_json::Value;
 
 use crate::client::Client;
 use crate::error::Problem;
-use crate::peer::{OpenEnded, Peer};
+use crate::peer::{LongPollGuard, Peer};
 use crate::{answer, idempotency};
 
 /// The path prefix of all endpoints for versioned keys.
@@ -60,7 +60,7 @@ fn written(value: &Value) -> Response {
 }
 
 /// Returns the environment and the guard that an open-ended response, such as a watch, needs.
-fn open_ended(client: &Client, head: &Parts) -> Result<(Env, OpenEnded), Problem> {
+fn open_ended(client: &Client, head: &Parts) -> Result<(Env, LongPollGuard), Problem> {
     let missing = || Error::not_applied("this server does not support watches or locks");
     let peer = head.extensions.get::<Arc<Peer>>().ok_or_else(Problem::unexpected_reply)?;
     Ok((client.env.clone().ok_or_else(missing)?, peer.open_ended()))

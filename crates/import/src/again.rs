@@ -11,21 +11,21 @@
 //! differ.
 
 use quorate_api::Args;
-use quorate_client::halt::{Halt, Outcome, key_name};
+use quorate_client::halt::{Outcome, StepError, key_name};
 use quorate_rdb::document::may_match_many;
 use quorate_rdb::{CommandBuilder, Key, Piece};
 
-use super::blocks::Blocks;
+use super::blocks::BlockBuilder;
 use super::commands::{self, is, number};
-use super::dumps::Dumps;
-use super::events::{Keys, Names};
+use super::dumps::DumpFetcher;
+use super::events::{KeyNames, Keys};
 use super::rewrite;
-use super::sink::{Pieces, Sink};
+use super::sink::{NextPieceFn, Sink};
 
 /// The keys that hold a result that replay may not reproduce, or a value derived from one. If the
 /// set overflows or the import resumes in another process, the comparison finds the untracked keys.
 #[derive(Debug, Default)]
-pub(crate) struct InexactKeys(Names);
+pub(crate) struct InexactKeys(KeyNames);
 
 impl InexactKeys {
     /// Notes a command that was executed in `db`.
@@ -61,7 +61,11 @@ impl InexactKeys {
     }
 
     /// Copies the keys again.
-    pub(crate) fn copy_again(self, dumps: &mut Dumps<'_>, blocks: &mut Blocks) -> Outcome<()> {
+    pub(crate) fn copy_again(
+        self,
+        dumps: &mut DumpFetcher<'_>,
+        blocks: &mut BlockBuilder,
+    ) -> Outcome<()> {
         // Do not delete a key that has expired, because the paused source still counts it.
         dumps.fetch_all(self.0.into_keys(), blocks, |_, _, _| Ok(()))
     }
@@ -70,11 +74,11 @@ impl InexactKeys {
 /// Copies the consumer groups of the streams among `candidates`, or of all streams.
 pub(crate) fn copy_groups(
     candidates: Option<Keys>,
-    dumps: &mut Dumps<'_>,
-    blocks: &mut Blocks,
+    dumps: &mut DumpFetcher<'_>,
+    blocks: &mut BlockBuilder,
 ) -> Outcome<()> {
     let mut groups = GroupSink(blocks);
-    let mut copy = |dumps: &mut Dumps<'_>, streams: Keys| {
+    let mut copy = |dumps: &mut DumpFetcher<'_>, streams: Keys| {
         dumps.fetch_all(streams, &mut groups, |_, _, _| Ok(()))
     };
     let Some(candidates) = candidates else { return dumps.streams_with_groups(copy) };
@@ -105,12 +109,12 @@ fn is_inexact(args: Args<'_>) -> bool {
 }
 
 /// A sink that overwrites the consumer groups of each stream, but not the stream's entries.
-struct GroupSink<'a>(&'a mut Blocks);
+struct GroupSink<'a>(&'a mut BlockBuilder);
 
 impl Sink for GroupSink<'_> {
-    fn key(&mut self, key: &Key, pieces: Pieces<'_>) -> Outcome<()> {
+    fn key(&mut self, key: &Key, pieces: NextPieceFn<'_>) -> Outcome<()> {
         let mut rebuild = CommandBuilder::onto(&key.name, key.deadline_ms);
-        let unfit = |cause| Halt::Unfit(format!("{}: {cause}", key_name(key.db, &key.name)));
+        let unfit = |cause| StepError::Unfit(format!("{}: {cause}", key_name(key.db, &key.name)));
         while let Some(piece) = pieces()? {
             if matches!(piece, Piece::Group(_))
                 && let Some(command) = rebuild.command(&piece).map_err(unfit)?

@@ -7,7 +7,7 @@ mod restoring;
 
 use std::io::{BufRead as _, BufReader, Read};
 
-use quorate_client::halt::{Halt, Outcome};
+use quorate_client::halt::{Outcome, StepError};
 use quorate_client::progress::{Progress, Unit};
 use quorate_client::redis::connection::Endpoint;
 use quorate_rdb::{Key, Piece};
@@ -16,8 +16,8 @@ use serde_json::Value;
 use self::restoring::RestoreSink;
 use crate::clock::Clock;
 use crate::compare::Comparison;
-use crate::mapping::Selection;
-use crate::sink::{self, Pieces, Sink};
+use crate::mapping::KeyFilter;
+use crate::sink::{self, NextPieceFn, Sink};
 use crate::survey::Findings;
 use crate::target::Target;
 
@@ -70,15 +70,15 @@ fn unlisted(count: u64) -> Findings {
 }
 
 /// A connection to the cluster into which keys are restored.
-pub struct Receiver(Target);
+pub struct RestoreClient(Target);
 
-impl std::fmt::Debug for Receiver {
+impl std::fmt::Debug for RestoreClient {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("Receiver")
+        f.write_str("RestoreClient")
     }
 }
 
-impl Receiver {
+impl RestoreClient {
     /// Connects to the cluster. Call this first, so that a large backup is not read in vain.
     ///
     /// # Errors
@@ -100,7 +100,7 @@ impl Receiver {
     pub fn take(
         self,
         input: &mut dyn Read,
-        selection: &Selection,
+        selection: &KeyFilter,
         mode: Mode,
     ) -> Outcome<RestoreCounts> {
         let Self(mut target) = self;
@@ -109,10 +109,10 @@ impl Receiver {
             let (tally, progress) = (RestoreCounts::default(), Progress::new());
             let mut living = UnexpiredSink { sink, clock, tally, expired: 0, progress };
             let mut input = BufReader::new(&mut *input);
-            while !input.fill_buf().map_err(|it| Halt::Failed(it.to_string()))?.is_empty() {
+            while !input.fill_buf().map_err(|it| StepError::Failed(it.to_string()))?.is_empty() {
                 sink::snapshot(&mut input, [0, 0], selection, &mut living)?;
             }
-            Ok::<_, Halt>((living.tally, living.expired))
+            Ok::<_, StepError>((living.tally, living.expired))
         };
         if mode == Mode::Check {
             let clock = Clock::of(&mut target)?;
@@ -153,7 +153,7 @@ struct UnexpiredSink<'a> {
 }
 
 impl Sink for UnexpiredSink<'_> {
-    fn key(&mut self, key: &Key, pieces: Pieces<'_>) -> Outcome<()> {
+    fn key(&mut self, key: &Key, pieces: NextPieceFn<'_>) -> Outcome<()> {
         self.tally.keys += 1;
         self.progress.show("done", Unit::Keys, self.tally.keys, None);
         let now_ms = self.clock.now_ms();

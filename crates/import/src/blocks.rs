@@ -10,14 +10,14 @@ use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 
 use quorate_api::limits::{COMMAND_BYTES_MAX, IMPORT_POSITION_BYTES_MAX, TRANSACTION_COMMANDS_MAX};
 use quorate_api::{Args, OwnedArgs};
-use quorate_client::halt::{Halt, Outcome, key_name};
+use quorate_client::halt::{Outcome, StepError, key_name};
 use quorate_client::redis::connection::{put_command, put_header, put_word};
 use quorate_rdb::{CommandBuilder, Key, Piece};
 
-use super::commands::{self, Commands};
+use super::commands::{self, CommandReader};
 use super::record::Position;
 use super::routes::{OUTER_TAGS, Route, Routes};
-use super::sink::{Pieces, Sink};
+use super::sink::{NextPieceFn, Sink};
 
 /// A block is full at either limit. With more arguments, nodes would apply the block outside their
 /// event loop.
@@ -63,7 +63,7 @@ impl Block {
 
     /// Calls `look` with the command at `at` and its database.
     fn inspect<T>(&self, at: usize, look: impl FnOnce(u64, Args<'_>) -> T) -> Option<T> {
-        let (mut commands, mut db) = (Commands::new(self.bytes.as_slice(), 0), 0);
+        let (mut commands, mut db) = (CommandReader::new(self.bytes.as_slice(), 0), 0);
         for _ in 0..at {
             if let Ok(Some(command)) = commands.next() {
                 db = commands::selected(command.args).unwrap_or(db);
@@ -75,7 +75,7 @@ impl Block {
 
 /// The commands collected for one route's next block.
 #[derive(Default)]
-struct Part {
+struct PendingBlock {
     bytes: Vec<u8>,
     commands: usize,
     /// The database that these commands have selected.
@@ -85,7 +85,7 @@ struct Part {
     pair_count: usize,
 }
 
-impl Part {
+impl PendingBlock {
     fn end_pairs(&mut self) {
         if self.pair_count > 0 {
             put_header(&mut self.bytes, '*', 1 + 2 * self.pair_count);
@@ -97,13 +97,13 @@ impl Part {
     }
 }
 
-pub(crate) struct Blocks {
+pub(crate) struct BlockBuilder {
     routes: Arc<Routes>,
     /// The writer's queue for each Raft group of the cluster.
     writers: Vec<SyncSender<Block>>,
     shard: usize,
     /// The pending commands of each route.
-    parts: Vec<Part>,
+    parts: Vec<PendingBlock>,
     position: Position,
     /// The position of the last block that was sent.
     sent: Position,
@@ -116,14 +116,14 @@ pub(crate) struct Blocks {
     pub(crate) is_in_transaction: bool,
 }
 
-impl Blocks {
+impl BlockBuilder {
     pub(crate) fn new(
         (routes, writers): (Arc<Routes>, Vec<SyncSender<Block>>),
         shard: usize,
         position: Position,
     ) -> Self {
         Self {
-            parts: routes.all().map(|_| Part::default()).collect(),
+            parts: routes.all().map(|_| PendingBlock::default()).collect(),
             routes,
             writers,
             shard,
@@ -193,7 +193,7 @@ impl Blocks {
         (route, db): (usize, u64),
         args: usize,
         bytes: usize,
-    ) -> Outcome<Option<&mut Part>> {
+    ) -> Outcome<Option<&mut PendingBlock>> {
         if self.is_replayed(route) {
             return Ok(None);
         }
@@ -249,12 +249,12 @@ impl Blocks {
     }
 
     fn send(&self, route: &Route, block: Block) -> Outcome<()> {
-        self.writers.get(route.chain).and_then(|it| it.send(block).ok()).ok_or(Halt::Elsewhere)
+        self.writers.get(route.chain).and_then(|it| it.send(block).ok()).ok_or(StepError::Elsewhere)
     }
 }
 
-impl Sink for Blocks {
-    fn key(&mut self, key: &Key, pieces: Pieces<'_>) -> Outcome<()> {
+impl Sink for BlockBuilder {
+    fn key(&mut self, key: &Key, pieces: NextPieceFn<'_>) -> Outcome<()> {
         let route = self.routes.of_key(key.db, &key.name).at;
         let mut rebuild = CommandBuilder::new(&key.name, key.deadline_ms);
         while let Some(piece) = pieces()? {
@@ -272,7 +272,8 @@ impl Sink for Blocks {
                 }
                 continue;
             }
-            let unfit = |cause| Halt::Unfit(format!("{}: {cause}", key_name(key.db, &key.name)));
+            let unfit =
+                |cause| StepError::Unfit(format!("{}: {cause}", key_name(key.db, &key.name)));
             if let Some(command) = rebuild.command(&piece).map_err(unfit)? {
                 self.put(route, key.db, command.as_args())?;
             }
@@ -295,19 +296,19 @@ mod tests {
     use super::*;
 
     /// Returns the blocks that `work` produces.
-    fn made(work: impl FnOnce(&mut Blocks)) -> Vec<Block> {
+    fn made(work: impl FnOnce(&mut BlockBuilder)) -> Vec<Block> {
         made_for(Routes::default(), work)
     }
 
-    fn made_for(routes: Routes, work: impl FnOnce(&mut Blocks)) -> Vec<Block> {
+    fn made_for(routes: Routes, work: impl FnOnce(&mut BlockBuilder)) -> Vec<Block> {
         let (writer, written) = sync_channel(100);
-        let mut blocks = Blocks::new((routes.into(), vec![writer; 3]), 0, Position::Start);
+        let mut blocks = BlockBuilder::new((routes.into(), vec![writer; 3]), 0, Position::Start);
         work(&mut blocks);
         blocks.flush().unwrap();
         written.try_iter().collect()
     }
 
-    fn increments(blocks: &mut Blocks, count: u64) {
+    fn increments(blocks: &mut BlockBuilder, count: u64) {
         for offset in 1..=count {
             let key = format!("n{offset}");
             blocks.command(3, OwnedArgs::new(["INCR", &key]).as_args()).unwrap();

@@ -10,7 +10,7 @@ use std::sync::mpsc::Sender;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::{Duration, Instant};
 
-use quorate_client::halt::{Halt, Outcome};
+use quorate_client::halt::{Outcome, StepError};
 use quorate_client::progress::{self, Progress, Unit, say};
 use quorate_client::redis::connection::Endpoint;
 
@@ -42,14 +42,16 @@ pub(crate) struct Retries {
 impl Retries {
     /// Sleeps briefly if `halt` is a transient failure that should be retried. Otherwise returns
     /// it.
-    pub(crate) fn after(&mut self, halt: Halt) -> Outcome<()> {
-        let Halt::Broken(why) = halt else { return Err(halt) };
+    pub(crate) fn after(&mut self, halt: StepError) -> Outcome<()> {
+        let StepError::Broken(why) = halt else { return Err(halt) };
         let since = *self.since.get_or_insert_with(|| {
             say(&format!("{why}; retrying"));
             Instant::now()
         });
         if since.elapsed() > OUTAGE_MAX {
-            return Err(Halt::Failed(format!("{why} (gave up after retrying for {OUTAGE_MAX:?})")));
+            return Err(StepError::Failed(format!(
+                "{why} (gave up after retrying for {OUTAGE_MAX:?})"
+            )));
         }
         std::thread::sleep(RETRY_PAUSE);
         Ok(())
@@ -176,13 +178,13 @@ impl ImportState {
 
     /// Runs `work`. A failure ends the import immediately, even if other threads are blocked.
     pub(crate) fn guard<T>(&self, work: impl FnOnce() -> Outcome<T>) -> Outcome<T> {
-        let panicked = |_| Err(Halt::Failed("a thread has panicked".to_owned()));
+        let panicked = |_| Err(StepError::Failed("a thread has panicked".to_owned()));
         catch_unwind(AssertUnwindSafe(work)).unwrap_or_else(panicked).map_err(|halt| {
-            if halt != Halt::Elsewhere {
+            if halt != StepError::Elsewhere {
                 // The receiver is gone if another failure was reported first.
                 drop(self.ends.send(Err(halt)));
             }
-            Halt::Elsewhere
+            StepError::Elsewhere
         })
     }
 
@@ -192,10 +194,10 @@ impl ImportState {
         name: &str,
         work: impl FnOnce() -> Outcome<()> + Send + 'static,
     ) {
-        let board = Arc::clone(self);
+        let import_state = Arc::clone(self);
         let thread = std::thread::Builder::new().name(name.to_owned());
-        if let Err(error) = thread.spawn(move || drop(board.guard(work))) {
-            drop(self.ends.send(Err(Halt::Failed(format!("can't start a thread: {error}")))));
+        if let Err(error) = thread.spawn(move || drop(import_state.guard(work))) {
+            drop(self.ends.send(Err(StepError::Failed(format!("can't start a thread: {error}")))));
         }
     }
 
@@ -209,7 +211,7 @@ impl ImportState {
             let work = &work;
             let start = |at| scope.spawn(move || self.guard(|| work(at)));
             let threads: Vec<_> = (0..count).map(start).collect();
-            threads.into_iter().map(|one| one.join().unwrap_or(Err(Halt::Elsewhere))).collect()
+            threads.into_iter().map(|one| one.join().unwrap_or(Err(StepError::Elsewhere))).collect()
         })
     }
 
@@ -238,21 +240,21 @@ impl ImportState {
 }
 
 /// Displays the progress: as one updating line on a terminal, and otherwise as periodic log lines.
-pub(crate) struct Display {
+pub(crate) struct ProgressDisplay {
     progress: Progress,
     logged_at: Instant,
 }
 
-impl Display {
+impl ProgressDisplay {
     pub(crate) fn new() -> Self {
         Self { progress: Progress::new(), logged_at: Instant::now() }
     }
 
-    pub(crate) fn draw(&mut self, board: &ImportState) {
-        self.progress.show_with(|| board.line());
+    pub(crate) fn draw(&mut self, import_state: &ImportState) {
+        self.progress.show_with(|| import_state.line());
         if !progress::is_shown() && self.logged_at.elapsed() >= LOG_EVERY {
             self.logged_at = Instant::now();
-            say(&board.line());
+            say(&import_state.line());
         }
     }
 }
@@ -263,15 +265,20 @@ mod tests {
 
     #[test]
     fn the_line_has_a_bar_while_keys_are_copied_and_the_lag_after_that() {
-        let (board, shard) = (ImportState::new(std::sync::mpsc::channel().0), Shard::new(""));
-        *locked(&board.followed) = (vec![Arc::clone(&shard)], "bytes");
-        board.begin("copied", Unit::Keys, 10);
-        board.done.store(4, SeqCst);
+        let (import_state, shard) =
+            (ImportState::new(std::sync::mpsc::channel().0), Shard::new(""));
+        *locked(&import_state.followed) = (vec![Arc::clone(&shard)], "bytes");
+        import_state.begin("copied", Unit::Keys, 10);
+        import_state.done.store(4, SeqCst);
         shard.receive(700);
-        assert!(board.line().contains("40 %  4 of 10 keys copied, lag "), "{}", board.line());
+        assert!(
+            import_state.line().contains("40 %  4 of 10 keys copied, lag "),
+            "{}",
+            import_state.line()
+        );
         shard.apply(200);
-        assert!(board.line().ends_with(" s, 500 bytes"), "{}", board.line());
+        assert!(import_state.line().ends_with(" s, 500 bytes"), "{}", import_state.line());
         shard.apply(700);
-        assert_eq!(board.line(), "following, lag 0.0 s, 0 bytes");
+        assert_eq!(import_state.line(), "following, lag 0.0 s, 0 bytes");
     }
 }

@@ -11,27 +11,27 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use quorate_client::halt::{Halt, Outcome};
+use quorate_client::halt::{Outcome, StepError};
 
 use super::board::Shard;
 use super::job::random_step;
-use super::record::{Position, Record};
+use super::record::{Position, ProgressRecord};
 use super::routes::{Route, Routes};
 use super::target::{END, Target, displaced};
 
 /// The last import step applied in one Raft group, and the record that it stored.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Chain {
+pub(crate) struct Checkpoint {
     pub(crate) step: u64,
-    pub(crate) record: Record,
+    pub(crate) record: ProgressRecord,
 }
 
-impl Chain {
+impl Checkpoint {
     /// Stores the first step in the group of `route`.
     pub(crate) fn begin(
         target: &mut Target,
         route: &Route,
-        record: Record,
+        record: ProgressRecord,
         holds_expiry: bool,
     ) -> Outcome<Self> {
         let step = random_step();
@@ -45,7 +45,7 @@ impl Chain {
         target: &mut Target,
         route: &Route,
         run: u64,
-        change: impl Fn(&mut Record),
+        change: impl Fn(&mut ProgressRecord),
     ) -> Outcome<Self> {
         // An attempt fails only if a block from the earlier process was applied first.
         const ATTEMPTS: usize = 20;
@@ -65,20 +65,20 @@ impl Chain {
 
 /// The root group's chain, followed by the chain of each shard, if there are shards.
 #[derive(Debug)]
-pub(crate) struct Chains(pub(crate) Vec<Chain>);
+pub(crate) struct Checkpoints(pub(crate) Vec<Checkpoint>);
 
-impl Chains {
+impl Checkpoints {
     /// Takes over the shards' chains that belong to `root`, and begins the others.
-    pub(crate) fn of(target: &mut Target, root: Chain, holds_expiry: bool) -> Outcome<Self> {
+    pub(crate) fn of(target: &mut Target, root: Checkpoint, holds_expiry: bool) -> Outcome<Self> {
         let (routes, record) = (target.routes(), root.record.clone());
-        let mut chains = vec![root];
+        let mut checkpoints = vec![root];
         for route in routes.shards() {
             let status = target.status_at(route)?;
             if status.record.is_some_and(|known| known.run == record.run) {
-                chains.push(Chain::take_over(target, route, record.run, |_| ())?);
+                checkpoints.push(Checkpoint::take_over(target, route, record.run, |_| ())?);
                 continue;
             } else if !record.shards.is_empty() && record.spoiled.is_none() {
-                return Err(Halt::Spoiled(format!(
+                return Err(StepError::Spoiled(format!(
                     "IMPORT END has ended the import in shard {}",
                     route.shard
                 )));
@@ -87,13 +87,13 @@ impl Chains {
                 // here.
                 target.step(route, [status.step, random_step()], &record, false, &[END])?;
             }
-            let record = Record { shards: BTreeMap::new(), ..record.clone() };
-            chains.push(Chain::begin(target, route, record, holds_expiry)?);
+            let record = ProgressRecord { shards: BTreeMap::new(), ..record.clone() };
+            checkpoints.push(Checkpoint::begin(target, route, record, holds_expiry)?);
         }
-        Ok(Self(chains))
+        Ok(Self(checkpoints))
     }
 
-    pub(crate) fn at(&mut self, route: &Route) -> &mut Chain {
+    pub(crate) fn at(&mut self, route: &Route) -> &mut Checkpoint {
         self.0.get_mut(route.chain).expect("each group has a chain")
     }
 
@@ -123,7 +123,7 @@ impl Chains {
         route: &Route,
         commands: &[&[&[u8]]],
     ) -> Outcome<()> {
-        let Chain { step, record } = self.at(route);
+        let Checkpoint { step, record } = self.at(route);
         *step += 1;
         target.step(route, [*step - 1, *step], record, false, commands)
     }
@@ -154,12 +154,16 @@ mod tests {
             (Some(commands), Position::Changes { offset: 20, db: 0 }, commands.without_replay()),
             (Some(commands), Position::Again, Position::Again),
         ] {
-            let (mut chains, route) = (Chains(vec![Chain::default(); 2]), routes.of_key(1, b"k"));
+            let (mut checkpoints, route) =
+                (Checkpoints(vec![Checkpoint::default(); 2]), routes.of_key(1, b"k"));
             let with_id = |position| ("id".to_owned(), position);
-            chains.0[0].record.shards.extend(of_root.map(|it| ("a".to_owned(), with_id(it))));
-            chains.0[1].record.shards.insert(route.position_name("a"), with_id(of_shard));
-            chains.complete_root(&routes, &[Shard::new("a"), Shard::new("b")]);
-            assert_eq!(chains.0[0].record.shards, [("a".to_owned(), with_id(expected))].into());
+            checkpoints.0[0].record.shards.extend(of_root.map(|it| ("a".to_owned(), with_id(it))));
+            checkpoints.0[1].record.shards.insert(route.position_name("a"), with_id(of_shard));
+            checkpoints.complete_root(&routes, &[Shard::new("a"), Shard::new("b")]);
+            assert_eq!(
+                checkpoints.0[0].record.shards,
+                [("a".to_owned(), with_id(expected))].into()
+            );
         }
     }
 }

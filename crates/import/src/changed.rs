@@ -14,20 +14,20 @@ use std::time::Instant;
 
 use quorate_client::halt::Outcome;
 
-use super::blocks::Blocks;
+use super::blocks::BlockBuilder;
 use super::board::{ImportState, Shard, locked};
 use super::commands::{self, Command, CommandAction, Origin};
-use super::dumps::Dumps;
-use super::events::Names;
-use super::mapping::Selection;
+use super::dumps::DumpFetcher;
+use super::events::KeyNames;
+use super::mapping::KeyFilter;
 use super::record::Position;
 use super::sink::Sink as _;
 use super::{scan, translation};
 
 pub(crate) struct ChangedKeys<'a> {
-    dumps: Dumps<'a>,
-    selection: &'a Selection,
-    keys: Names,
+    dumps: DumpFetcher<'a>,
+    selection: &'a KeyFilter,
+    keys: KeyNames,
     /// The stream offset at which the current round ends and the collected keys are copied.
     round_end: u64,
     /// The position of the last round.
@@ -35,8 +35,12 @@ pub(crate) struct ChangedKeys<'a> {
 }
 
 impl<'a> ChangedKeys<'a> {
-    pub(crate) fn new(dumps: Dumps<'a>, selection: &'a Selection, position: Position) -> Self {
-        Self { dumps, selection, keys: Names::default(), round_end: 0, position }
+    pub(crate) fn new(
+        dumps: DumpFetcher<'a>,
+        selection: &'a KeyFilter,
+        position: Position,
+    ) -> Self {
+        Self { dumps, selection, keys: KeyNames::default(), round_end: 0, position }
     }
 
     /// Notes the keys of `command`. `db` is the selected database.
@@ -44,7 +48,7 @@ impl<'a> ChangedKeys<'a> {
         &mut self,
         command: &Command<'_>,
         (db, origin): (&mut u64, Origin),
-        blocks: &mut Blocks,
+        blocks: &mut BlockBuilder,
     ) -> Outcome<()> {
         let (args, selection) = (command.args, self.selection);
         let meaning = match commands::apart_from_keys(args, origin, selection)? {
@@ -97,8 +101,8 @@ impl<'a> ChangedKeys<'a> {
     pub(crate) fn copy(
         &mut self,
         (offset, db): (u64, u64),
-        (board, shard): (&ImportState, &Shard),
-        blocks: &mut Blocks,
+        (import_state, shard): (&ImportState, &Shard),
+        blocks: &mut BlockBuilder,
     ) -> Outcome<()> {
         if offset < self.round_end {
             return Ok(());
@@ -113,7 +117,9 @@ impl<'a> ChangedKeys<'a> {
         blocks.reach(self.position);
         blocks.flush()?;
         if has_keys {
-            scan::rest(started, || locked(&board.paused).as_ref().is_none_or(|it| !it.is_empty()));
+            scan::rest(started, || {
+                locked(&import_state.paused).as_ref().is_none_or(|it| !it.is_empty())
+            });
         }
         self.round_end = shard.received.load(SeqCst);
         Ok(())
@@ -121,7 +127,7 @@ impl<'a> ChangedKeys<'a> {
 
     /// Copies the function libraries. No library is removed, because other applications may use it.
     /// Returns the position of the last round.
-    pub(crate) fn finish(mut self, blocks: &mut Blocks) -> Outcome<Position> {
+    pub(crate) fn finish(mut self, blocks: &mut BlockBuilder) -> Outcome<Position> {
         self.dumps.libraries(blocks).map(|_| self.position)
     }
 }

@@ -6,7 +6,7 @@
 use std::time::{Duration, Instant};
 
 use quorate_api::duration;
-use quorate_client::halt::{Halt, Outcome};
+use quorate_client::halt::{Outcome, StepError};
 use quorate_client::progress::say;
 
 use crate::compare::{self, CLOCKS_MS};
@@ -26,7 +26,7 @@ impl Clock {
     /// is most accurate right after a write.
     pub(crate) fn of(target: &mut Target) -> Outcome<Self> {
         let (info, time) = target.retry(|it| Ok((it.info("raft")?, it.demand(&["TIME"])?)))?;
-        let no_time = || Halt::Failed("the cluster sent an invalid reply to TIME".to_owned());
+        let no_time = || StepError::Failed("the cluster sent an invalid reply to TIME".to_owned());
         let wall_ms = compare::time_ms(&time).ok_or_else(no_time)?.unsigned_abs();
         let by_last_write = info.number("stamp_ms").unwrap_or(0).saturating_sub(wall_ms);
         // A leader reports a negative number if its wall clock is behind the log.

@@ -7,11 +7,11 @@ use std::sync::atomic::Ordering::SeqCst;
 use quorate_api::command::Family;
 use quorate_api::limits::{ARGS_MAX, DATABASES, KEY_BYTES_MAX, REFUSED_BYTES_MAX, VALUE_BYTES_MAX};
 use quorate_api::{Args, OwnedArgs, Span, command};
-use quorate_client::halt::{Halt, Outcome, key_name};
+use quorate_client::halt::{Outcome, StepError, key_name};
 use quorate_rdb::Quoted;
 
-use super::blocks::{BYTES_MAX, BYTES_PER_ARG, Blocks};
-use super::mapping::Selection;
+use super::blocks::{BYTES_MAX, BYTES_PER_ARG, BlockBuilder};
+use super::mapping::KeyFilter;
 use super::record::Position;
 use super::sink::{self, Sink};
 use super::{refusals, rewrite, translation};
@@ -30,8 +30,8 @@ pub(crate) enum ReadError {
 
 impl ReadError {
     /// Converts the error to an import failure for the command that begins at `offset`.
-    pub(crate) fn at(self, offset: u64) -> Halt {
-        Halt::Failed(match self {
+    pub(crate) fn at(self, offset: u64) -> StepError {
+        StepError::Failed(match self {
             Self::Cut => format!("the input is truncated within the command at byte {offset}"),
             Self::Damaged(what) => format!("the command at byte {offset} is damaged: {what}"),
             Self::Io(error) => error.to_string(),
@@ -56,7 +56,7 @@ impl Command<'_> {
 }
 
 /// A reader of RESP commands from an append-only file or a replication stream.
-pub(crate) struct Commands<R> {
+pub(crate) struct CommandReader<R> {
     pub(crate) input: R,
     /// The offset after the last whole command.
     pub(crate) offset: u64,
@@ -67,7 +67,7 @@ pub(crate) struct Commands<R> {
     spans: Vec<Span>,
 }
 
-impl<R: BufRead> Commands<R> {
+impl<R: BufRead> CommandReader<R> {
     /// Creates a reader for `input`, whose first byte is at `offset` in the stream.
     pub(crate) fn new(input: R, offset: u64) -> Self {
         Self { input, offset, read: 0, line: Vec::new(), bytes: Vec::new(), spans: Vec::new() }
@@ -271,7 +271,7 @@ pub(crate) enum CommandAction {
 pub(crate) fn apart_from_keys(
     args: Args<'_>,
     origin: Origin,
-    selection: &Selection,
+    selection: &KeyFilter,
 ) -> Outcome<Option<CommandAction>> {
     let is_any = |names: &[&str]| names.iter().any(|name| is(args.at(0), name));
     let is_shard = origin != Origin::Whole;
@@ -290,7 +290,7 @@ pub(crate) fn apart_from_keys(
     } else if is_shard
         && is_any(&["RESTORE-ASKING", "CLUSTER", "TRIMSLOTS", "SFLUSH", "FLUSHALL", "FLUSHDB"])
     {
-        return Err(Halt::Spoiled(format!(
+        return Err(StepError::Spoiled(format!(
             "the source sent {}: slots were migrated or flushed, which can't be followed",
             Quoted(args.at(0))
         )));
@@ -306,12 +306,12 @@ pub(crate) fn meaning(
     command: &Command<'_>,
     db: u64,
     origin: Origin,
-    selection: &Selection,
+    selection: &KeyFilter,
 ) -> Outcome<CommandAction> {
     if let Some(meaning) = apart_from_keys(command.args, origin, selection)? {
         return Ok(meaning);
     }
-    let unfit = |why: &str| Err(Halt::Unfit(format!("{}: {why}", describe(db, command.args))));
+    let unfit = |why: &str| Err(StepError::Unfit(format!("{}: {why}", describe(db, command.args))));
     let too_large = "the command or one of its values exceeds Quorate's size limit";
     let to = selection.mapping.database(db);
     if command.hides_keys() && to.is_some() && !selection.mapping.matches.is_empty() {
@@ -351,7 +351,7 @@ pub(crate) fn meaning(
 pub(crate) fn restore(
     db: u64,
     args: Args<'_>,
-    selection: &Selection,
+    selection: &KeyFilter,
     sink: &mut dyn Sink,
 ) -> Outcome<()> {
     let is_absolute = args.iter_from(4).any(|word| is(word, "ABSTTL"));
@@ -362,17 +362,17 @@ pub(crate) fn restore(
 }
 
 /// Empties these databases of the cluster.
-pub(crate) fn flush(databases: &[u64], blocks: &mut Blocks) -> Outcome<()> {
+pub(crate) fn flush(databases: &[u64], blocks: &mut BlockBuilder) -> Outcome<()> {
     databases.iter().try_for_each(|db| blocks.command(*db, OwnedArgs::new(["FLUSHDB"]).as_args()))
 }
 
 /// Puts `command` into `blocks`, with the position after it. `db` is the selected database.
-/// After [`Halt::Unfit`], nothing was added.
+/// After [`StepError::Unfit`], nothing was added.
 pub(crate) fn replay(
     command: &Command<'_>,
     db: &mut u64,
-    (origin, selection): (Origin, &Selection),
-    blocks: &mut Blocks,
+    (origin, selection): (Origin, &KeyFilter),
+    blocks: &mut BlockBuilder,
 ) -> Outcome<()> {
     let args = command.args;
     // A command that needs no database may arrive while an excluded database is selected.
@@ -387,7 +387,7 @@ pub(crate) fn replay(
         CommandAction::Flush(databases) => flush(&databases, blocks)?,
         CommandAction::Restore => {
             restore(*db, args, selection, blocks).map_err(|halt| match halt {
-                Halt::Failed(why) => Halt::Spoiled(why),
+                StepError::Failed(why) => StepError::Spoiled(why),
                 other => other,
             })?;
         }
@@ -403,8 +403,8 @@ mod tests {
 
     fn meant(line: &str, origin: Origin) -> String {
         let bytes = encoded(&line.split(' ').collect::<Vec<_>>());
-        let mut commands = Commands::new(bytes.as_slice(), 0);
-        let selection = Selection { skipped: vec!["tmp:*".to_owned()], ..Selection::default() };
+        let mut commands = CommandReader::new(bytes.as_slice(), 0);
+        let selection = KeyFilter { skipped: vec!["tmp:*".to_owned()], ..KeyFilter::default() };
         match meaning(&commands.next().unwrap().unwrap(), 2, origin, &selection) {
             Ok(CommandAction::Instead(other)) => {
                 let words: Vec<_> = other.as_args().iter_from(0).collect();
@@ -474,13 +474,16 @@ mod tests {
     fn a_truncated_command_is_distinguished_from_a_damaged_command() {
         let whole = b"#TS:1\r\n*2\r\n$3\r\nDEL\r\n$2\r\n\r\n\r\n";
         for end in 8..whole.len() {
-            let mut commands = Commands::new(&whole[..end], 100);
+            let mut commands = CommandReader::new(&whole[..end], 100);
             assert!(matches!(commands.next(), Err(ReadError::Cut)), "{end}");
             assert_eq!(commands.offset, 107);
         }
-        assert_eq!(Commands::new(&whole[..], 0).next().unwrap().unwrap().end, whole.len() as u64);
+        assert_eq!(
+            CommandReader::new(&whole[..], 0).next().unwrap().unwrap().end,
+            whole.len() as u64
+        );
         for damaged in ["*1\n$1\nx\n", "*1\r\n$1\r\nxy\r\n", "*0\r\n", "*1\r\n$-1\r\n", "\0\0"] {
-            let mut commands = Commands::new(damaged.as_bytes(), 0);
+            let mut commands = CommandReader::new(damaged.as_bytes(), 0);
             assert!(matches!(commands.next(), Err(ReadError::Damaged(_))), "{damaged:?}");
         }
     }

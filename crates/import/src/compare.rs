@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use quorate_api::Args;
-use quorate_client::halt::{Halt, Outcome, key_name};
+use quorate_client::halt::{Outcome, StepError, key_name};
 use quorate_client::redis::connection::{field, items, put_command, text};
 use quorate_rdb::{Key, Quoted};
 use quorate_resp::Value;
@@ -19,12 +19,12 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use super::commands;
 use super::job::now_ms;
-use super::mapping::{Mapping, Selection};
-use super::probes::{Probe, Probes, Rule};
-use super::sink::{Pieces, Sink};
-use super::survey::{Count, Findings};
+use super::mapping::{KeyFilter, Mapping};
+use super::probes::{CheckBuilder, MatchRule, ReadCheck};
+use super::sink::{NextPieceFn, Sink};
+use super::survey::{Findings, KeyCount};
 use super::target::Target;
-use super::unverified::Unverified;
+use super::unverified::UnverifiedKeys;
 
 /// The limits of one pipelined batch: the number of reads, and the approximate size of the replies.
 const BATCH_PROBES: usize = 4096;
@@ -46,7 +46,7 @@ pub(crate) struct Comparison {
     pub(crate) total: Option<u64>,
     libraries: Vec<Vec<u8>>,
     /// The reads that have not been sent yet, each with its key's sequence number and database.
-    batch: Vec<(u64, u64, Probe)>,
+    batch: Vec<(u64, u64, ReadCheck)>,
     batch_bytes: usize,
     /// The sequence number of the current key, and of the last key for which a difference was
     /// found.
@@ -57,14 +57,14 @@ pub(crate) struct Comparison {
     pub(crate) missing: Option<Findings>,
     /// If it is set, the keys that differ go here to be compared again, because the source may be
     /// writing them.
-    pub(crate) deferred: Option<Arc<Unverified>>,
+    pub(crate) deferred: Option<Arc<UnverifiedKeys>>,
     /// A likely cause of differences.
     pub(crate) hint: &'static str,
     pub(crate) notes: Vec<String>,
 }
 
 impl Comparison {
-    pub(crate) fn new(target: Target, selection: &Selection, keys_max: u64) -> Self {
+    pub(crate) fn new(target: Target, selection: &KeyFilter, keys_max: u64) -> Self {
         Self {
             target,
             keys_max,
@@ -90,7 +90,7 @@ impl Comparison {
         self.keys_max > 0
     }
 
-    fn add(&mut self, db: u64, probes: Vec<Probe>, bytes: usize) -> Outcome<()> {
+    fn add(&mut self, db: u64, probes: Vec<ReadCheck>, bytes: usize) -> Outcome<()> {
         self.batch.extend(probes.into_iter().map(|probe| (self.number, db, probe)));
         self.batch_bytes += bytes;
         if self.batch.len() >= BATCH_PROBES || self.batch_bytes >= BATCH_BYTES {
@@ -115,7 +115,7 @@ impl Comparison {
         }
         put_command(&mut commands, &["TIME"]);
         let mut replies = self.target.read(&commands, count + 1)?;
-        let no_time = || Halt::Failed("the cluster sent an invalid reply to TIME".to_owned());
+        let no_time = || StepError::Failed("the cluster sent an invalid reply to TIME".to_owned());
         let [from, to] = [replies.first(), replies.last()].map(|it| it.and_then(time_ms));
         let during = [from.ok_or_else(no_time)?, to.ok_or_else(no_time)?];
         let settled_ms = now_ms() + CLOCKS_MS;
@@ -174,20 +174,22 @@ impl Comparison {
 
     /// True if the reply `found` satisfies `probe`. The read ran between `from_ms` and `to_ms` on
     /// the cluster's clock.
-    fn agrees(&self, probe: &Probe, found: &Value, [from_ms, to_ms]: [i64; 2]) -> bool {
+    fn agrees(&self, probe: &ReadCheck, found: &Value, [from_ms, to_ms]: [i64; 2]) -> bool {
         let all = |agree: &dyn Fn(&Value, &Value) -> bool| {
             let (found, expected) = (items(found), items(&probe.expected));
             found.len() == expected.len() && found.iter().zip(expected).all(|(a, b)| agree(a, b))
         };
         match (probe.rule, found, &probe.expected) {
-            (Rule::Deadline, Value::Int(found @ 0..), Value::Int(expected @ 0..)) => {
+            (MatchRule::Deadline, Value::Int(found @ 0..), Value::Int(expected @ 0..)) => {
                 found.abs_diff(*expected) <= self.tolerance_ms
             }
-            (Rule::DownTo(least), Value::Int(found), Value::Int(most)) => {
+            (MatchRule::DownTo(least), Value::Int(found), Value::Int(most)) => {
                 (least.cast_signed()..=*most).contains(found)
             }
-            (Rule::EqualOrGone, ..) => all(&|one, other| one == other || *one == Value::Int(-2)),
-            (Rule::Since, ..) => all(&|found, expected| {
+            (MatchRule::EqualOrGone, ..) => {
+                all(&|one, other| one == other || *one == Value::Int(-2))
+            }
+            (MatchRule::Since, ..) => all(&|found, expected| {
                 let ([Value::Int(idle)], Value::Int(ms)) = (items(found), expected) else {
                     return false;
                 };
@@ -205,13 +207,13 @@ impl Comparison {
     }
 
     /// Compares the cluster's key counts with a snapshot's, allowing for keys that have expired.
-    pub(crate) fn count(&mut self, snapshot: &BTreeMap<u64, Count>) -> Outcome<()> {
+    pub(crate) fn count(&mut self, snapshot: &BTreeMap<u64, KeyCount>) -> Outcome<()> {
         let mut sizes = self.target.sizes(&self.mapping, None)?;
         for db in snapshot.keys() {
             sizes.entry(*db).or_default();
         }
         for (db, size) in sizes {
-            let Count { keys, expiring } = snapshot.get(&db).copied().unwrap_or_default();
+            let KeyCount { keys, expiring } = snapshot.get(&db).copied().unwrap_or_default();
             if size < keys - expiring || (size > keys && !self.merges) {
                 self.differ_in_size(db, keys, size);
             }
@@ -246,7 +248,7 @@ impl Comparison {
         if self.differences.count > 0 {
             let (lines, hint) = (self.differences.lines(), self.hint);
             let text = format!("the cluster differs from the source:{lines}\n{hint}");
-            return Err(Halt::Spoiled(text.trim_end().to_owned()));
+            return Err(StepError::Spoiled(text.trim_end().to_owned()));
         }
         notes.append(&mut self.notes);
         Ok(self.compared())
@@ -260,13 +262,13 @@ pub(crate) fn time_ms(reply: &Value) -> Option<i64> {
 }
 
 /// Returns the key that `probe` reads.
-fn key_of(probe: &Probe) -> &[u8] {
+fn key_of(probe: &ReadCheck) -> &[u8] {
     let is_xinfo = probe.words.first().is_some_and(|name| name == b"XINFO");
     probe.words.get(1 + usize::from(is_xinfo)).map_or(&[][..], Vec::as_slice)
 }
 
 /// Describes a difference without quoting the values, which may be secret.
-fn difference(probe: &Probe, found: &Value) -> String {
+fn difference(probe: &ReadCheck, found: &Value) -> String {
     let names = probe.words.get(probe.words.len() - probe.named..).unwrap_or_default();
     let mut named = names.iter().zip(items(found).iter().zip(items(&probe.expected)));
     let what = probe.what;
@@ -282,10 +284,10 @@ fn difference(probe: &Probe, found: &Value) -> String {
 }
 
 impl Sink for Comparison {
-    fn key(&mut self, key: &Key, pieces: Pieces<'_>) -> Outcome<()> {
+    fn key(&mut self, key: &Key, pieces: NextPieceFn<'_>) -> Outcome<()> {
         self.number += 1;
         *self.compared.entry(key.db).or_default() += 1;
-        let mut probes = Probes::new(key, now_ms() + CLOCKS_MS);
+        let mut probes = CheckBuilder::new(key, now_ms() + CLOCKS_MS);
         if self.missing.is_some() {
             probes.add_type();
         }
@@ -344,14 +346,14 @@ impl TouchedKeys {
 
     /// Returns a sink that passes only the unmodified keys to `comparison`.
     pub(crate) fn without<'a>(&'a self, comparison: &'a mut Comparison) -> impl Sink + 'a {
-        Untouched(self, comparison)
+        UntouchedSink(self, comparison)
     }
 }
 
-struct Untouched<'a>(&'a TouchedKeys, &'a mut Comparison);
+struct UntouchedSink<'a>(&'a TouchedKeys, &'a mut Comparison);
 
-impl Sink for Untouched<'_> {
-    fn key(&mut self, key: &Key, pieces: Pieces<'_>) -> Outcome<()> {
+impl Sink for UntouchedSink<'_> {
+    fn key(&mut self, key: &Key, pieces: NextPieceFn<'_>) -> Outcome<()> {
         let (word, bit) = TouchedKeys::place(&key.name);
         let is_touched = self.0.bits.get(word).is_some_and(|word| word & bit != 0);
         if is_touched { Ok(()) } else { self.1.key(key, pieces) }

@@ -13,9 +13,9 @@ use super::omitted;
 use super::options::Options;
 use super::servers::{self, Servers};
 use super::settings::Settings;
-use super::survey::{Findings, Survey};
+use super::survey::{Findings, SourceStats};
 use super::target::Target;
-use super::usage::{self, Usage};
+use super::usage::{self, CommandUsage};
 
 /// Redis Cluster is designed for at most 1,000 nodes.
 const SERVERS_MAX: usize = 1000;
@@ -39,22 +39,22 @@ struct Inspection {
     /// The run IDs of the inspected servers, because one server can have several addresses.
     run_ids: BTreeSet<String>,
     first_primary: Option<Endpoint>,
-    usage: Usage,
+    usage: CommandUsage,
     settings: BTreeSet<String>,
     disabled: BTreeSet<String>,
     has_sentinels: bool,
     unchecked: Findings,
 }
 
-/// Adds the differences between `servers` and the cluster to `survey`. A file has no servers.
+/// Adds the differences between `servers` and the cluster to `source_stats`. A file has no servers.
 pub(crate) fn report(
     servers: Option<&Servers>,
     options: &Options,
     target: &mut Target,
-    survey: &mut Survey,
+    source_stats: &mut SourceStats,
 ) -> Outcome<()> {
     let Some(servers) = servers else {
-        survey.notes.extend(options.checks.then(|| ONLY_DATA.to_owned()));
+        source_stats.notes.extend(options.checks.then(|| ONLY_DATA.to_owned()));
         return Ok(());
     };
     let mut found = Inspection::default();
@@ -63,16 +63,16 @@ pub(crate) fn report(
     }
     found.inspect_all(servers, &target.retry(Settings::read)?);
     let mut source = found.first_primary.as_ref().unwrap_or(&servers.given).connect()?;
-    survey.notes.extend(omitted::notes(&mut source, options)?);
-    survey.notes.extend(found.settings);
+    source_stats.notes.extend(omitted::notes(&mut source, options)?);
+    source_stats.notes.extend(found.settings);
     if found.has_sentinels {
         found.usage.remove_sentinels();
-        survey.notes.push(SENTINELS.to_owned());
+        source_stats.notes.push(SENTINELS.to_owned());
     }
-    report_usage(found.usage, &mut source, options, survey)?;
+    report_usage(found.usage, &mut source, options, source_stats)?;
     if !found.disabled.is_empty() {
         let names = Vec::from_iter(found.disabled);
-        survey.notes.push(format!(
+        source_stats.notes.push(format!(
             "the source has disabled or renamed {}, which Quorate allows; to deny a user these \
              commands, run ACL SETUSER USER -{} in the cluster",
             names.join(", ").to_uppercase(),
@@ -80,7 +80,7 @@ pub(crate) fn report(
         ));
     }
     if found.unchecked.count > 0 {
-        survey.notes.push(format!("not checked:{}", found.unchecked.lines()));
+        source_stats.notes.push(format!("not checked:{}", found.unchecked.lines()));
     }
     Ok(())
 }
@@ -88,17 +88,17 @@ pub(crate) fn report(
 /// An unsupported data command fails a check, but not an import, because the keys can still be
 /// copied. If only some keys are selected, the command may belong to another application.
 fn report_usage(
-    usage: Usage,
+    usage: CommandUsage,
     source: &mut Connection,
     options: &Options,
-    survey: &mut Survey,
+    source_stats: &mut SourceStats,
 ) -> Outcome<()> {
     let selection = &options.selection;
     let is_partial = selection.has_patterns() || !selection.mapping.databases.is_empty();
     let mut others = Findings::default();
     for command in usage.unsupported() {
         if options.checks && !is_partial && command.accesses_data(source)? {
-            survey.problems.add(format!(
+            source_stats.problems.add(format!(
                 "the source's clients have used the unsupported command {command}; after you have \
                  changed them, run CONFIG RESETSTAT on the source's servers"
             ));
@@ -107,7 +107,7 @@ fn report_usage(
         }
     }
     if others.count > 0 {
-        survey.notes.push(format!(
+        source_stats.notes.push(format!(
             "the source's clients have used commands that Quorate does not support:{}",
             others.lines()
         ));

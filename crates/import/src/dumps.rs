@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::atomic::Ordering::SeqCst;
 
 use quorate_api::limits::DATABASES;
-use quorate_client::halt::{Halt, Outcome, key_name};
+use quorate_client::halt::{Outcome, StepError, key_name};
 use quorate_client::redis::connection::{
     Connection, Endpoint, Info, field, items, put_command, text,
 };
@@ -13,9 +13,9 @@ use quorate_rdb::{Kind, document};
 use quorate_resp::Value;
 
 use super::board::{ImportState, Retries};
-use super::events::{Events, Keys};
+use super::events::{KeyEventTracker, Keys};
 use super::job::now_ms;
-use super::mapping::Selection;
+use super::mapping::KeyFilter;
 use super::record::Position;
 use super::sink::{self, Sink};
 
@@ -26,19 +26,19 @@ const SEARCHED_KEYS: &str = "10000";
 /// The errors of XINFO for a key that is not a stream on this server.
 const NO_STREAM: [&str; 3] = ["WRONGTYPE", "ERR no such key", "MOVED"];
 
-pub(crate) struct Dumps<'a> {
+pub(crate) struct DumpFetcher<'a> {
     server: &'a Endpoint,
-    selection: &'a Selection,
+    selection: &'a KeyFilter,
     connection: Connection,
     db: u64,
     /// True if the server supports PEXPIRETIME. With PTTL, an expiry time is off by the latency.
     pub(crate) is_exact: bool,
     /// If set, each stream that is read is registered here.
-    pub(crate) events: Option<&'a Events>,
+    pub(crate) events: Option<&'a KeyEventTracker>,
 }
 
-impl<'a> Dumps<'a> {
-    pub(crate) fn open(server: &'a Endpoint, selection: &'a Selection) -> Outcome<Self> {
+impl<'a> DumpFetcher<'a> {
+    pub(crate) fn open(server: &'a Endpoint, selection: &'a KeyFilter) -> Outcome<Self> {
         let mut connection = server.connect()?;
         let is_exact = match connection.call(&["PEXPIRETIME", "quorate"])? {
             Value::Error(why) => why.starts_with("MOVED") || why.starts_with("ASK"),
@@ -107,7 +107,7 @@ impl<'a> Dumps<'a> {
     pub(crate) fn scan(
         &mut self,
         from: [u64; 2],
-        board: &ImportState,
+        import_state: &ImportState,
         sink: &mut dyn Sink,
     ) -> Outcome<()> {
         for db in self.databases()?.into_keys().filter(|db| *db >= from[0]) {
@@ -115,7 +115,7 @@ impl<'a> Dumps<'a> {
             while sink::wants(sink, self.selection, db) {
                 let (next, mut keys) =
                     self.retry(db, |it| page(&mut it.connection, cursor, &[]))?;
-                board.done.fetch_add(keys.len() as u64, SeqCst);
+                import_state.done.fetch_add(keys.len() as u64, SeqCst);
                 keys.retain(|key| !self.selection.passes_over((db, key)));
                 self.fetch(db, &keys, sink)?;
                 cursor = next;
@@ -227,7 +227,7 @@ impl<'a> Dumps<'a> {
                     }
                     (Value::Bulk(_), Value::Int(_)) => {}
                     (Value::Error(why), _) | (_, Value::Error(why)) => {
-                        return Err(Halt::Failed(why).within(key_name(db, key)));
+                        return Err(StepError::Failed(why).within(key_name(db, key)));
                     }
                     _ => return Err(it.connection.broken("unexpected reply to DUMP")),
                 }
@@ -254,7 +254,7 @@ impl<'a> Dumps<'a> {
         let text = match self.ask_of_each(db, &["JSON.GET"], &[key.to_vec()])?.pop() {
             Some(Value::Bulk(text)) => text,
             Some(Value::Nil) => return Ok(false),
-            Some(Value::Error(why)) => return Err(Halt::Failed(why).within(key_name(db, key))),
+            Some(Value::Error(why)) => return Err(StepError::Failed(why).within(key_name(db, key))),
             _ => return Err(self.connection.broken("unexpected reply to JSON.GET")),
         };
         match document::parse(&text) {
@@ -320,6 +320,6 @@ pub(crate) fn page(
         _ => None,
     };
     page.ok_or_else(|| {
-        Halt::Failed(format!("{} sent an unexpected reply to SCAN", connection.addr))
+        StepError::Failed(format!("{} sent an unexpected reply to SCAN", connection.addr))
     })
 }

@@ -15,7 +15,7 @@ use quorate_api::versioned::{
     Import, ImportStep, ImportedLease, KeyRange, KeyValue, RangeRequest, Request,
 };
 use quorate_client::content::{Content, Coverage};
-use quorate_client::halt::{Halt, Outcome};
+use quorate_client::halt::{Outcome, StepError};
 use quorate_client::progress::{self, Progress, Unit};
 use quorate_client::redis::connection::{Endpoint, field};
 use quorate_client::redis::{Cluster, unexpected};
@@ -38,7 +38,7 @@ const PAUSE: Duration = Duration::from_secs(1);
 const STUCK: &str = "the cluster rejects requests for versioned keys until you repeat the import \
                      or send the command VKV.IMPORT ABORT";
 
-struct Transfer<'a> {
+struct EtcdImport<'a> {
     source: Source<'a>,
     /// `None` for `--check`.
     cluster: Option<Cluster>,
@@ -96,20 +96,31 @@ pub fn run(
     let cluster =
         (!options.checks).then(|| Cluster::new(options.cluster.clone(), options.addrs.clone()));
     let (leases, keys, keys_without_lease, bytes) = Default::default();
-    let mut transfer =
-        Transfer { source, cluster, is_stopped, revision, leases, keys, keys_without_lease, bytes };
-    let doubt = |why| Halt::Failed(format!("{why}; it is unknown whether the import completed"));
+    let mut transfer = EtcdImport {
+        source,
+        cluster,
+        is_stopped,
+        revision,
+        leases,
+        keys,
+        keys_without_lease,
+        bytes,
+    };
+    let doubt =
+        |why| StepError::Failed(format!("{why}; it is unknown whether the import completed"));
     match transfer.ask(&Import { revision, step: ImportStep::Begin }, BEGIN_ATTEMPTS) {
         Ok(refusal @ Value::Error(_)) => return Err(unexpected(&refusal)),
         Ok(_) => {}
-        Err(why) => return Err(Halt::Failed(format!("{why}; if the import has begun, {STUCK}"))),
+        Err(why) => {
+            return Err(StepError::Failed(format!("{why}; if the import has begun, {STUCK}")));
+        }
     }
     if let Err(failure) = transfer.all(total) {
         let rest = match transfer.send(ImportStep::Abort, 1) {
             Ok(()) => "nothing was imported",
             Err(_) => STUCK,
         };
-        return Err(Halt::Failed(format!("{failure}; {rest}")));
+        return Err(StepError::Failed(format!("{failure}; {rest}")));
     }
     transfer.send(ImportStep::End, ATTEMPTS).map_err(doubt)?;
     transfer.check_count()?;
@@ -136,7 +147,7 @@ fn size(kv: &KeyValue) -> usize {
     kv.key.len() + kv.value.len()
 }
 
-impl Transfer<'_> {
+impl EtcdImport<'_> {
     fn all(&mut self, total: i64) -> Outcome<()> {
         // Copy all leases, because clients may still use a lease that has no keys.
         for ids in self.source.leases()?.chunks(PAGE_KEYS_MAX) {
@@ -157,7 +168,7 @@ impl Transfer<'_> {
         }
         if self.keys != total {
             let sent = self.keys;
-            return Err(Halt::Failed(format!("etcd reported {total} keys, but sent {sent}")));
+            return Err(StepError::Failed(format!("etcd reported {total} keys, but sent {sent}")));
         }
         Ok(())
     }
@@ -168,7 +179,7 @@ impl Transfer<'_> {
             let (mut piece, mut bytes) = (Vec::new(), 0);
             while let Some(kv) = kvs.next_if(|_| bytes < PIECE_BYTES) {
                 if kv.key.len() > KEY_BYTES_MAX || kv.value.len() > VALUE_BYTES_MAX {
-                    return Err(Halt::Failed(format!(
+                    return Err(StepError::Failed(format!(
                         "key {} is too large: the limit is {KEY_BYTES_MAX} bytes for a key and \
                          {VALUE_BYTES_MAX} bytes for a value. Delete the key in etcd and retry",
                         Quoted(&kv.key)
@@ -190,7 +201,7 @@ impl Transfer<'_> {
         let mut leases = Vec::new();
         for id in ids {
             if (self.is_stopped)() {
-                return Err(Halt::Failed("stopped by a signal".to_owned()));
+                return Err(StepError::Failed("stopped by a signal".to_owned()));
             }
             if id != 0 && self.leases.insert(id) {
                 // An expired lease gets the minimum TTL, so its keys are soon deleted with events.
@@ -232,11 +243,13 @@ impl Transfer<'_> {
     fn check_count(&mut self) -> Outcome<()> {
         let request = RangeRequest { count_only: true, ..RangeRequest::new(KeyRange::all()) };
         match field(&self.call(&request, ATTEMPTS)?, "count") {
-            Value::Int(count) if *count < self.keys_without_lease => Err(Halt::Failed(format!(
-                "the cluster contains only {count} of {} keys, because another client imported or \
+            Value::Int(count) if *count < self.keys_without_lease => {
+                Err(StepError::Failed(format!(
+                    "the cluster contains only {count} of {} keys, because another client imported or \
                  deleted keys concurrently. Import into a new cluster",
-                self.keys
-            ))),
+                    self.keys
+                )))
+            }
             _ => Ok(()),
         }
     }

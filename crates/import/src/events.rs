@@ -7,7 +7,7 @@ use std::sync::atomic::Ordering::SeqCst;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use quorate_client::halt::{Halt, Outcome};
+use quorate_client::halt::{Outcome, StepError};
 use quorate_client::redis::connection::{Connection, Endpoint, SILENCE_MAX, encoded, items, text};
 use quorate_resp::Value;
 
@@ -23,9 +23,9 @@ pub(crate) type Keys = BTreeSet<(u64, Vec<u8>)>;
 
 /// A set of key names, and its estimated memory usage in bytes.
 #[derive(Debug, Default)]
-pub(crate) struct Names(Keys, usize);
+pub(crate) struct KeyNames(Keys, usize);
 
-impl Names {
+impl KeyNames {
     /// Adds a key. Returns false if the set now exceeds its memory limit.
     pub(crate) fn add(&mut self, (db, key): (u64, &[u8])) -> bool {
         if self.0.insert((db, key.to_vec())) {
@@ -54,23 +54,23 @@ impl Names {
 }
 
 #[derive(Debug, Default)]
-pub(crate) struct Events {
-    changed: Mutex<Names>,
+pub(crate) struct KeyEventTracker {
+    changed: Mutex<KeyNames>,
     /// The streams seen so far. No keyspace event reports their groups' deliveries and
     /// acknowledgements.
-    streams: Mutex<Names>,
+    streams: Mutex<KeyNames>,
     /// The number of replies to PING. One PING is in flight at a time, and its reply follows all
     /// earlier events.
     pub(crate) pongs: AtomicU64,
 }
 
-impl Events {
+impl KeyEventTracker {
     /// Subscribes to keyspace events. Adds a note if the server does not report whether they are
     /// enabled.
     pub(crate) fn subscribe(
         server: &Endpoint,
         shard: &Arc<Shard>,
-        board: &Arc<ImportState>,
+        import_state: &Arc<ImportState>,
         notes: &mut Vec<String>,
     ) -> Outcome<Arc<Self>> {
         let mut connection = server.connect()?;
@@ -79,7 +79,7 @@ impl Events {
             Some(classes) if classes.contains('A') && classes.contains('E') => "__keyevent@*",
             Some(classes) if classes.contains('A') && classes.contains('K') => "__keyspace@*",
             Some(classes) => {
-                return Err(Halt::Failed(format!(
+                return Err(StepError::Failed(format!(
                     "{} does not publish keyspace events for all writes: notify-keyspace-events \
                      is {classes:?}; add the flags A and E to that setting to use --follow with \
                      --scan",
@@ -98,9 +98,11 @@ impl Events {
         connection.demand(&["PSUBSCRIBE", channels])?;
         let (events, shard) = (Arc::new(Self::default()), Arc::clone(shard));
         let listening = Arc::clone(&events);
-        board.spawn("events", move || {
+        import_state.spawn("events", move || {
             listening.listen(&mut connection, &shard).map_err(|halt| match halt {
-                Halt::Broken(why) => Halt::Spoiled(format!("{why}; keyspace events are lost")),
+                StepError::Broken(why) => {
+                    StepError::Spoiled(format!("{why}; keyspace events are lost"))
+                }
                 other => other,
             })
         });
@@ -134,13 +136,16 @@ impl Events {
     fn add(&self, key: (u64, &[u8]), shard: &Shard) -> Outcome<()> {
         let mut changed = locked(&self.changed);
         shard.receive(1);
-        let why = || Halt::Spoiled("keys change faster than they can be copied".to_owned());
+        let why = || StepError::Spoiled("keys change faster than they can be copied".to_owned());
         changed.add(key).then_some(()).ok_or_else(why)
     }
 
     pub(crate) fn add_stream(&self, key: (u64, &[u8])) -> Outcome<()> {
-        let why =
-            || Halt::Spoiled("the source has too many streams for --scan with --follow".to_owned());
+        let why = || {
+            StepError::Spoiled(
+                "the source has too many streams for --scan with --follow".to_owned(),
+            )
+        };
         locked(&self.streams).add(key).then_some(()).ok_or_else(why)
     }
 

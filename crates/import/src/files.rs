@@ -8,22 +8,22 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use quorate_api::Args;
-use quorate_client::halt::{Halt, Outcome};
+use quorate_client::halt::{Outcome, StepError};
 use quorate_client::progress::Unit;
 use quorate_client::redis::transfer::MARK_BYTES;
 use xxhash_rust::xxh3::Xxh3;
 
-use super::blocks::Blocks;
+use super::blocks::BlockBuilder;
 use super::board::{ImportState, Shard};
-use super::commands::{self, CommandAction, Commands, Origin, ReadError};
+use super::commands::{self, CommandAction, CommandReader, Origin, ReadError};
 use super::compare::{Comparison, TouchedKeys};
 use super::manifest;
-use super::mapping::Selection;
-use super::record::{Position, Record};
+use super::mapping::KeyFilter;
+use super::record::{Position, ProgressRecord};
 use super::routes::Routes;
 use super::sink::{self, CountingReader, Sink};
 use super::source::Source;
-use super::survey::Survey;
+use super::survey::SourceStats;
 use super::translation;
 
 const BUFFER_BYTES: usize = 256 * 1024;
@@ -48,8 +48,8 @@ pub(crate) struct InputFile {
     pub(crate) end: u64,
 }
 
-pub(crate) fn failed(path: &Path, why: impl std::fmt::Display) -> Halt {
-    Halt::Failed(format!("{}: {why}", path.display()))
+pub(crate) fn failed(path: &Path, why: impl std::fmt::Display) -> StepError {
+    StepError::Failed(format!("{}: {why}", path.display()))
 }
 
 impl InputFile {
@@ -69,11 +69,11 @@ impl InputFile {
     pub(crate) fn read<'a>(
         &'a self,
         at: u64,
-        board: &'a ImportState,
+        import_state: &'a ImportState,
     ) -> BufReader<CountingReader<'a, FileReader<'a>>> {
         BufReader::with_capacity(
             BUFFER_BYTES,
-            CountingReader(FileReader { part: self, at }, &board.done),
+            CountingReader(FileReader { part: self, at }, &import_state.done),
         )
     }
 
@@ -91,7 +91,7 @@ impl InputFile {
         let has_commands = command.split(|byte| *byte == b'\n').skip(1).any(is_count);
         let bytes = self.end - at;
         if bytes > CUT_BYTES_MAX || has_commands {
-            return Err(Halt::Failed(format!(
+            return Err(StepError::Failed(format!(
                 "the command or transaction at byte {at} does not end within the remaining \
                  {bytes} bytes, so the file may be damaged. If a crash truncated the file, keep \
                  a copy, and remove the incomplete write with: truncate -s {at} FILE"
@@ -186,9 +186,9 @@ pub fn source_files(path: &Path) -> Option<Vec<PathBuf>> {
     Some(parts(path).ok()?.into_iter().map(|part| part.path).collect())
 }
 
-pub(crate) struct Files<'a> {
-    board: &'a ImportState,
-    selection: &'a Selection,
+pub(crate) struct FileSource<'a> {
+    import_state: &'a ImportState,
+    selection: &'a KeyFilter,
     routes: Arc<Routes>,
     shards: [Arc<Shard>; 1],
     parts: Vec<InputFile>,
@@ -199,11 +199,11 @@ pub(crate) struct Files<'a> {
     touched: Option<TouchedKeys>,
 }
 
-impl<'a> Files<'a> {
+impl<'a> FileSource<'a> {
     pub(crate) fn open(
         path: &Path,
-        board: &'a ImportState,
-        selection: &'a Selection,
+        import_state: &'a ImportState,
+        selection: &'a KeyFilter,
         routes: Arc<Routes>,
     ) -> Outcome<Self> {
         let (parts, mut hash) = (parts(path)?, Xxh3::new());
@@ -218,7 +218,7 @@ impl<'a> Files<'a> {
         }
         let (shards, fingerprint) = ([Shard::new("")], hash.digest());
         Ok(Self {
-            board,
+            import_state,
             selection,
             routes,
             shards,
@@ -230,7 +230,7 @@ impl<'a> Files<'a> {
     }
 
     fn begin(&self, what: &'static str) {
-        self.board.begin(what, Unit::Bytes, self.parts.iter().map(|part| part.end).sum());
+        self.import_state.begin(what, Unit::Bytes, self.parts.iter().map(|part| part.end).sum());
     }
 
     /// Passes the snapshot, if there is one, to `sink`, and returns its length.
@@ -239,7 +239,7 @@ impl<'a> Files<'a> {
         if !first.has_snapshot()? {
             return Ok(0);
         }
-        let mut input = first.read(0, self.board);
+        let mut input = first.read(0, self.import_state);
         sink::snapshot(&mut input, [0, done], self.selection, sink)
             .map_err(|halt| halt.within(first.path.display()))?;
         Ok(input.get_ref().0.at - input.buffer().len() as u64)
@@ -268,10 +268,10 @@ impl<'a> Files<'a> {
     fn survey_commands(
         &self,
         (part, from): (&InputFile, u64),
-        survey: &mut Survey,
+        source_stats: &mut SourceStats,
         touched: &mut Option<TouchedKeys>,
     ) -> Outcome<u64> {
-        let mut commands = Commands::new(part.read(from, self.board), from);
+        let mut commands = CommandReader::new(part.read(from, self.import_state), from);
         let (mut db, mut multi_at) = (0, None);
         loop {
             let offset = commands.offset;
@@ -283,7 +283,7 @@ impl<'a> Files<'a> {
                 }
                 Err(error @ ReadError::Damaged(_)) if part.ends_with_zero()? => {
                     let end = multi_at.unwrap_or(offset);
-                    return Err(Halt::Failed(format!(
+                    return Err(StepError::Failed(format!(
                         "{}. The file ends with zero bytes, which a power failure can leave. To \
                          discard the last {} bytes and any writes in them, keep a copy, and run: \
                          truncate -s {end} FILE",
@@ -305,18 +305,18 @@ impl<'a> Files<'a> {
                 Ok(CommandAction::Nothing)
                     if translation::index_command(command.args).is_some() =>
                 {
-                    survey.note_indexes();
+                    source_stats.note_indexes();
                 }
                 Ok(CommandAction::Nothing) => {}
                 Ok(meaning) => {
-                    survey.command((db, command.args), &meaning, self.selection)?;
+                    source_stats.command((db, command.args), &meaning, self.selection)?;
                     touched.get_or_insert_default().add(command.args, &self.selection.mapping);
                 }
-                Err(Halt::Unfit(why)) => survey.unfit(format!(
+                Err(StepError::Unfit(why)) => source_stats.unfit(format!(
                     "{why}; to copy only the command's result, {WITHOUT_COMMANDS}"
                 ))?,
-                Err(Halt::Spoiled(why)) => {
-                    return Err(Halt::Failed(format!("{why}; {WITHOUT_COMMANDS}")));
+                Err(StepError::Spoiled(why)) => {
+                    return Err(StepError::Failed(format!("{why}; {WITHOUT_COMMANDS}")));
                 }
                 Err(halt) => return Err(halt),
             }
@@ -324,7 +324,7 @@ impl<'a> Files<'a> {
     }
 }
 
-impl Source for Files<'_> {
+impl Source for FileSource<'_> {
     fn identity(&self) -> String {
         format!("files with the fingerprint {:016x}", self.fingerprint)
     }
@@ -333,9 +333,9 @@ impl Source for Files<'_> {
         &self.shards
     }
 
-    fn prepare(&mut self, _: &Record, survey: &mut Survey) -> Outcome<()> {
+    fn prepare(&mut self, _: &ProgressRecord, source_stats: &mut SourceStats) -> Outcome<()> {
         self.begin("checked");
-        self.snapshot_bytes = self.snapshot(0, survey)?;
+        self.snapshot_bytes = self.snapshot(0, source_stats)?;
         // `redis-cli --rdb -` leaves the transfer's EOF marker after the snapshot.
         if let [only] = self.parts.as_mut_slice()
             && self.snapshot_bytes > 0
@@ -347,7 +347,7 @@ impl Source for Files<'_> {
         let (mut from, mut touched, mut last_end) = (self.snapshot_bytes, None, 0);
         for (part, number) in self.parts.iter().zip(1..) {
             last_end = self
-                .survey_commands((part, from), survey, &mut touched)
+                .survey_commands((part, from), source_stats, &mut touched)
                 .map_err(|halt| halt.within(part.path.display()))?;
             // Only the last file, which Redis was writing when it stopped, may be truncated.
             if last_end < part.end && number < self.parts.len() {
@@ -359,7 +359,7 @@ impl Source for Files<'_> {
         if let Some(last) = self.parts.last_mut() {
             let (path, cut) = (last.path.display(), last.end - last_end);
             if cut > 0 {
-                survey.notes.push(format!(
+                source_stats.notes.push(format!(
                     "{path} ends with an incomplete command or transaction; its last {cut} bytes \
                      are ignored, as they would be by Redis"
                 ));
@@ -368,7 +368,7 @@ impl Source for Files<'_> {
             if is_alone
                 && [".base.rdb", ".base.aof", ".incr.aof"].iter().any(|it| name.ends_with(it))
             {
-                survey.notes.push(format!(
+                source_stats.notes.push(format!(
                     "{path} is only one part of a multi-part AOF; to import all parts, specify \
                      its directory"
                 ));
@@ -385,13 +385,13 @@ impl Source for Files<'_> {
     }
 
     /// Copies the snapshot and the commands. Offsets refer to the concatenation of all files.
-    fn copy(&self, _: usize, from: Position, blocks: &mut Blocks) -> Outcome<()> {
+    fn copy(&self, _: usize, from: Position, blocks: &mut BlockBuilder) -> Outcome<()> {
         let (offset, mut db) = match from {
             Position::Commands { offset, db } => (offset, db),
             Position::Snapshot { items, .. } => (self.snapshot(items, blocks)?, 0),
             _ => (self.snapshot(0, blocks)?, 0),
         };
-        self.board.done.store(offset, std::sync::atomic::Ordering::SeqCst);
+        self.import_state.done.store(offset, std::sync::atomic::Ordering::SeqCst);
         let mut start = 0;
         for part in &self.parts {
             let at = offset.saturating_sub(start);
@@ -399,8 +399,8 @@ impl Source for Files<'_> {
                 // Redis loads each file with a new client, which starts in database 0.
                 db = 0;
             }
-            let mut commands = Commands::new(part.read(at, self.board), start + at);
-            let within = |halt: Halt| halt.within(part.path.display());
+            let mut commands = CommandReader::new(part.read(at, self.import_state), start + at);
+            let within = |halt: StepError| halt.within(part.path.display());
             loop {
                 let at = commands.offset - start;
                 let command = commands.next().map_err(|error| within(error.at(at)))?;
@@ -413,8 +413,8 @@ impl Source for Files<'_> {
         Ok(())
     }
 
-    fn compare(&self, survey: &Survey, comparison: &mut Comparison) -> Outcome<()> {
-        self.board.begin("compared", Unit::Bytes, self.snapshot_bytes);
+    fn compare(&self, source_stats: &SourceStats, comparison: &mut Comparison) -> Outcome<()> {
+        self.import_state.begin("compared", Unit::Bytes, self.snapshot_bytes);
         if let Some(touched) = &self.touched {
             comparison.notes.push(
                 "keys modified by commands in the append-only file are not compared, because the \
@@ -426,6 +426,6 @@ impl Source for Files<'_> {
         if comparison.wants_keys() {
             self.snapshot(0, comparison)?;
         }
-        comparison.count(&survey.databases)
+        comparison.count(&source_stats.databases)
     }
 }

@@ -3,18 +3,18 @@
 
 use std::io::BufReader;
 
-use super::commands::{self, Commands, Origin};
+use super::commands::{self, CommandReader, Origin};
 use super::manifest;
-use super::mapping::{Mapping, Selection};
+use super::mapping::{KeyFilter, Mapping};
 
 /// Returns the end offset and handling of each command after `from`, and why reading stopped.
 fn read(file: &[u8], from: u64, buffer_bytes: usize) -> (Vec<(u64, String)>, String) {
     let rest = usize::try_from(from).ok().and_then(|from| file.get(from..));
     let input = BufReader::with_capacity(buffer_bytes, rest.expect("an offset is in the file"));
-    let (mut commands, mut all) = (Commands::new(input, from), Vec::new());
+    let (mut commands, mut all) = (CommandReader::new(input, from), Vec::new());
     let (databases, prefix) = ([(0, 1), (2, 0)].into(), "p:".to_owned());
     let selections = [Mapping::default(), Mapping { databases, prefix, matches: Vec::new() }]
-        .map(|mapping| Selection::new(mapping, vec!["tmp*".to_owned()], false));
+        .map(|mapping| KeyFilter::new(mapping, vec!["tmp*".to_owned()], false));
     loop {
         let command = match commands.next() {
             Ok(Some(command)) => command,

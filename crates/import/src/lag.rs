@@ -8,12 +8,12 @@
 //! or an RDB file, any deletion in a stream leaves all groups of that stream uncorrected.
 
 use quorate_api::limits::DATABASES;
-use quorate_client::halt::{Halt, Outcome, key_name};
+use quorate_client::halt::{Outcome, StepError, key_name};
 use quorate_client::redis::connection::{Connection, field, items, text};
 use quorate_resp::Value;
 
 use crate::options::Options;
-use crate::survey::Survey;
+use crate::survey::SourceStats;
 use crate::target::Target;
 
 /// How many entries one XRANGE reads.
@@ -32,16 +32,16 @@ struct Group {
     unread: i64,
 }
 
-/// Corrects the groups of a finished import, and adds the result to the notes of `survey`.
-pub(crate) fn repair(options: &Options, target: &mut Target, survey: &mut Survey) {
+/// Corrects the groups of a finished import, and adds the result to the notes of `source_stats`.
+pub(crate) fn repair(options: &Options, target: &mut Target, source_stats: &mut SourceStats) {
     let may_have_streams =
-        options.scans || survey.commands > 0 || survey.kinds.contains_key("stream");
+        options.scans || source_stats.commands > 0 || source_stats.kinds.contains_key("stream");
     // A cut-over copies the groups from the primary. After a merge, other streams may have active
     // consumers, which XGROUP SETID would set back.
     if options.follows || options.selection.merges || !may_have_streams {
         return;
     }
-    let was_replayed = survey.commands > 0;
+    let was_replayed = source_stats.commands > 0;
     let mapping = &options.selection.mapping;
     let mut corrected = 0;
     let mut databases = (0..DATABASES.into()).filter(|db| mapping.source_database(*db).is_some());
@@ -58,13 +58,13 @@ pub(crate) fn repair(options: &Options, target: &mut Target, survey: &mut Survey
         })
     });
     if corrected > 0 {
-        survey.notes.push(format!(
+        source_stats.notes.push(format!(
             "consumer groups whose lag was wrong or unknown in the source, and was recounted: \
              {corrected}"
         ));
     }
     if let Err(why) = outcome {
-        survey.notes.push(format!(
+        source_stats.notes.push(format!(
             "all keys are imported, but the lag of consumer groups could not be checked: {why}. \
              XGROUP SETID with ENTRIESREAD corrects a wrong lag"
         ));
@@ -140,7 +140,7 @@ fn call(connection: &mut Connection, words: &[&[u8]]) -> Outcome<Value> {
         Value::Error(why) if why.ends_with("no such key") || why.contains("the key to exist") => {
             Ok(Value::Nil)
         }
-        Value::Error(why) => Err(Halt::Failed(why)),
+        Value::Error(why) => Err(StepError::Failed(why)),
         reply => Ok(reply),
     }
 }

@@ -70,14 +70,14 @@ use std::sync::Arc;
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::Duration;
 
-use quorate_client::halt::{Halt, Outcome};
+use quorate_client::halt::{Outcome, StepError};
 
-use self::board::{Display, ImportState};
+use self::board::{ImportState, ProgressDisplay};
 pub use self::etcd::{EtcdReport, coverage as etcd_coverage, run as from_etcd};
 pub use self::files::source_files;
 #[doc(hidden)]
 pub use self::fuzzing::check_append_only;
-pub use self::mapping::{Mapping, Selection};
+pub use self::mapping::{KeyFilter, Mapping};
 pub use self::omitted::coverage;
 pub use self::options::{Options, SourceLocation, UserOptions};
 pub use self::report::Report;
@@ -93,24 +93,24 @@ const TICK: Duration = Duration::from_millis(100);
 /// The import is incomplete. The message describes the remaining state, and how to continue.
 pub fn run(options: Options, is_stopped: &dyn Fn() -> bool) -> Outcome<Report> {
     let options = Arc::new(options);
-    let cannot = |error| Halt::Failed(format!("can't listen for signals: {error}"));
+    let cannot = |error| StepError::Failed(format!("can't listen for signals: {error}"));
     let (ends, ended) = mpsc::channel();
-    let board = Arc::new(ImportState::new(ends.clone()));
+    let import_state = Arc::new(ImportState::new(ends.clone()));
     if options.follows {
-        pause::listen_for_cut_over(&board).map_err(cannot)?;
+        pause::listen_for_cut_over(&import_state).map_err(cannot)?;
     }
-    board.spawn("import", {
-        let (options, board) = (Arc::clone(&options), Arc::clone(&board));
-        move || ends.send(Ok(job::run(&options, &board)?)).map_err(|_| Halt::Elsewhere)
+    import_state.spawn("import", {
+        let (options, import_state) = (Arc::clone(&options), Arc::clone(&import_state));
+        move || ends.send(Ok(job::run(&options, &import_state)?)).map_err(|_| StepError::Elsewhere)
     });
-    let mut display = Display::new();
+    let mut display = ProgressDisplay::new();
     let end = loop {
         match ended.recv_timeout(TICK) {
             Ok(end) => break end,
-            Err(RecvTimeoutError::Timeout) if !is_stopped() => display.draw(&board),
-            Err(_) => break Err(Halt::Failed("stopped by a signal".to_owned())),
+            Err(RecvTimeoutError::Timeout) if !is_stopped() => display.draw(&import_state),
+            Err(_) => break Err(StepError::Failed("stopped by a signal".to_owned())),
         }
     };
     drop(display);
-    end.map_err(|halt| Halt::Failed(job::give_up(&options, &board, &halt)))
+    end.map_err(|halt| StepError::Failed(job::give_up(&options, &import_state, &halt)))
 }

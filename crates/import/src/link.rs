@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::SeqCst;
 use std::time::{Duration, Instant};
 
-use quorate_client::halt::{Halt, Outcome};
+use quorate_client::halt::{Outcome, StepError};
 use quorate_client::progress::say;
 use quorate_client::redis::connection::{Connection, Endpoint, SILENCE_MAX, encoded};
 use quorate_client::redis::transfer::{Transfer, skip_newlines};
@@ -22,7 +22,7 @@ const ACK_EVERY: Duration = Duration::from_secs(1);
 /// How often the link acknowledges progress to the source, and frees applied spool segments.
 const ACK_POLL: Duration = Duration::from_millis(50);
 
-pub(crate) struct Link {
+pub(crate) struct ReplicationLink {
     /// The shard's servers, starting with the one in use. After a failover, any of them may be able
     /// to continue the stream.
     pub(crate) servers: Vec<Endpoint>,
@@ -31,10 +31,10 @@ pub(crate) struct Link {
     pub(crate) spool: Arc<Spool>,
 }
 
-impl Link {
+impl ReplicationLink {
     /// Sends PSYNC for the stream at `from`, or for a snapshot. Returns the words of the reply.
     fn ask(&self, from: [&str; 2], follows: bool) -> Outcome<(Connection, Vec<String>)> {
-        let server = self.servers.first().ok_or(Halt::Elsewhere)?;
+        let server = self.servers.first().ok_or(StepError::Elsewhere)?;
         let mut connection = server.connect()?;
         // PSYNC works even if the server rejects these commands. Without a version, Valkey aborts
         // the transfer at the first Valkey-specific type.
@@ -49,7 +49,7 @@ impl Link {
             Value::Simple(answer) => Ok((connection, answer.split(' ').map(Into::into).collect())),
             other => {
                 let why = if let Value::Error(why) = other { why } else { format!("{other:?}") };
-                Err(Halt::Failed(format!(
+                Err(StepError::Failed(format!(
                     "{} rejected PSYNC ({}); pass --scan to copy the keys with SCAN and DUMP \
                      instead",
                     server.addr,
@@ -61,7 +61,11 @@ impl Link {
 
     /// Fetches a snapshot into the spool. Returns the snapshot's replication offset, and the
     /// connection on which the subsequent commands arrive.
-    pub(crate) fn fetch(&self, board: &ImportState, follows: bool) -> Outcome<(u64, Connection)> {
+    pub(crate) fn fetch(
+        &self,
+        import_state: &ImportState,
+        follows: bool,
+    ) -> Outcome<(u64, Connection)> {
         // Allow few attempts, because each one makes the server fork.
         const ATTEMPTS: usize = 3;
         let mut attempt = 0;
@@ -71,12 +75,12 @@ impl Link {
                 [word, id, offset] if word == "FULLRESYNC" => (id, offset.parse().ok()),
                 _ => (&connection.addr, None),
             };
-            let strange = || Halt::Failed(format!("unexpected reply to PSYNC: {answer:?}"));
+            let strange = || StepError::Failed(format!("unexpected reply to PSYNC: {answer:?}"));
             let offset = offset.ok_or_else(strange)?;
             locked(&self.shard.id).clone_from(id);
             attempt += 1;
-            match self.receive_snapshot(&mut connection, board, offset) {
-                Err(Halt::Broken(why)) if attempt < ATTEMPTS => {
+            match self.receive_snapshot(&mut connection, import_state, offset) {
+                Err(StepError::Broken(why)) if attempt < ATTEMPTS => {
                     say(&format!("{why}; requesting a new snapshot"));
                 }
                 outcome => return outcome.map(|()| (offset, connection)),
@@ -87,7 +91,7 @@ impl Link {
     fn receive_snapshot(
         &self,
         from: &mut Connection,
-        board: &ImportState,
+        import_state: &ImportState,
         offset: u64,
     ) -> Outcome<()> {
         let mut transfer = Transfer::begin(from)?;
@@ -96,7 +100,7 @@ impl Link {
         let mut file = File::create(&path).map_err(unwritable)?;
         while let Some(part) = transfer.next_bytes()? {
             file.write_all(part).map_err(unwritable)?;
-            board.done.fetch_add(part.len() as u64, SeqCst);
+            import_state.done.fetch_add(part.len() as u64, SeqCst);
         }
         fs::rename(&path, self.spool.snapshot(offset)).map_err(unwritable)
     }
@@ -119,7 +123,11 @@ impl Link {
                     connection.addr
                 );
                 // The copied data stays usable, since another server may have the missed writes.
-                return Err(if untried > 0 { Halt::Broken(why) } else { Halt::Failed(why) });
+                return Err(if untried > 0 {
+                    StepError::Broken(why)
+                } else {
+                    StepError::Failed(why)
+                });
             }
             // After a failover the same stream has a new ID.
             answer.get(1).into_iter().for_each(|id| locked(&self.shard.id).clone_from(id));
@@ -131,10 +139,10 @@ impl Link {
     pub(crate) fn follow(mut self, mut connection: Connection) -> Outcome<()> {
         loop {
             match self.receive_commands(&mut connection) {
-                Err(Halt::Broken(why)) if !self.spool.is_closed() => {
+                Err(StepError::Broken(why)) if !self.spool.is_closed() => {
                     say(&format!("{why}; reconnecting"));
                 }
-                Err(Halt::Broken(_)) => return Ok(()),
+                Err(StepError::Broken(_)) => return Ok(()),
                 outcome => return outcome,
             }
             // A server that closes each new link at once must not be flooded.

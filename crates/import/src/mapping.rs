@@ -91,7 +91,7 @@ fn matches_any(patterns: &[String], key: &[u8]) -> bool {
 
 /// Decides which keys are copied, and counts the omissions that must be reported.
 #[derive(Debug, Default)]
-pub struct Selection {
+pub struct KeyFilter {
     pub(crate) mapping: Mapping,
     /// The `--skip` patterns, which exclude keys.
     pub(crate) skipped: Vec<String>,
@@ -105,7 +105,7 @@ pub struct Selection {
     pub(crate) has_producers: AtomicBool,
 }
 
-impl Selection {
+impl KeyFilter {
     /// Selects the keys of `mapping`, except the keys that match a pattern in `skipped`.
     pub fn new(mapping: Mapping, skipped: Vec<String>, merges: bool) -> Self {
         Self { mapping, skipped, merges, ..Self::default() }
@@ -133,7 +133,7 @@ impl Selection {
             || (self.is_sample() && xxh3_64(key) % 100 < self.evicted_percent)
     }
 
-    /// Like [`Selection::leaves_out`], but also counts the excluded key. Keys in unselected
+    /// Like [`KeyFilter::leaves_out`], but also counts the excluded key. Keys in unselected
     /// databases are not counted, because a scan never sees them.
     pub(crate) fn passes_over(&self, (db, key): (u64, &[u8])) -> bool {
         let is_left_out = self.leaves_out((db, key));
@@ -203,7 +203,7 @@ mod tests {
         ] {
             let databases = BTreeMap::from_iter(database.map(|to| (0, to)));
             let mapping = Mapping { databases, matches: list(matches), prefix: prefix.to_owned() };
-            let selection = Selection::new(mapping, list(skipped), false);
+            let selection = KeyFilter::new(mapping, list(skipped), false);
             assert_eq!(selection.may_write_under(&cache), expected, "{selection:?}");
         }
     }

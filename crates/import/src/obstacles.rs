@@ -4,9 +4,9 @@
 use quorate_api::limits::DATABASES;
 use quorate_client::halt::Outcome;
 
-use super::mapping::{Mapping, Selection};
+use super::mapping::{KeyFilter, Mapping};
 use super::options::Options;
-use super::record::Record;
+use super::record::ProgressRecord;
 use super::target::{Status, Target};
 
 pub(crate) const RESTART: &str = "pass --restart to remove the imported keys and start over";
@@ -27,7 +27,7 @@ pub(crate) fn is_shared(options: &Options, target: &mut Target, status: &Status)
 
 /// Returns an obstacle if the cluster could evict an imported key. A large collection is written in
 /// several steps, so an eviction between two steps would leave only a part of the collection.
-fn eviction(selection: &Selection, target: &mut Target) -> Outcome<Option<String>> {
+fn eviction(selection: &KeyFilter, target: &mut Target) -> Outcome<Option<String>> {
     let memory = target.info("memory")?;
     let Some(policy) = memory.get("maxmemory_policy").filter(|it| *it != "noeviction") else {
         return Ok(None);
@@ -61,7 +61,7 @@ pub(crate) fn in_cluster(
         return Ok(Some(why));
     }
     let unfinished = "the cluster has an unfinished import";
-    let Some(Record { source, merges, spoiled, .. }) = &status.record else {
+    let Some(ProgressRecord { source, merges, spoiled, .. }) = &status.record else {
         let why = format!(
             "{unfinished} started by another program or version; abandon that import with the \
              Redis command IMPORT END"

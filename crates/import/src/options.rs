@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use quorate_client::redis::connection::Endpoint;
 
-use crate::mapping::Selection;
+use crate::mapping::KeyFilter;
 
 /// The location of the source data.
 #[derive(Debug)]
@@ -41,7 +41,7 @@ pub struct Options {
     pub cuts_over: bool,
     pub scans: bool,
     pub restarts: bool,
-    pub selection: Selection,
+    pub selection: KeyFilter,
     /// `None` if no users are copied.
     pub users: Option<UserOptions>,
     /// How many keys of each database are compared.

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::SeqCst;
 use std::time::{Duration, Instant};
 
-use quorate_client::halt::{Halt, Outcome};
+use quorate_client::halt::{Outcome, StepError};
 use quorate_client::progress::say;
 use quorate_client::redis::connection::{Connection, Endpoint, Info};
 use quorate_env::real::Executor;
@@ -25,11 +25,11 @@ const STALL_MAX: Duration = Duration::from_secs(30);
 const POLL: Duration = Duration::from_millis(5);
 
 /// Installs a handler that treats SIGUSR1 as a request for the cut-over.
-pub(crate) fn listen_for_cut_over(board: &Arc<ImportState>) -> io::Result<()> {
+pub(crate) fn listen_for_cut_over(import_state: &Arc<ImportState>) -> io::Result<()> {
     let executor = Executor::new()?;
     let mut signal = executor.run(async { signal(SignalKind::user_defined1()) })?;
-    let asked = Arc::clone(board);
-    board.spawn("cut-over", move || {
+    let asked = Arc::clone(import_state);
+    import_state.spawn("cut-over", move || {
         executor.run(signal.recv());
         asked.cuts_over.store(true, SeqCst);
         Ok(())
@@ -64,7 +64,7 @@ pub(crate) fn await_offset(shard: &Shard, offset: u64) -> Outcome<()> {
         let (applied, since) = (shard.applied.load(SeqCst), Instant::now());
         until(|| shard.has_reached(offset.min(applied + 1)) || since.elapsed() > STALL_MAX);
         if !shard.has_reached(offset.min(applied + 1)) {
-            return Err(Halt::Failed(format!(
+            return Err(StepError::Failed(format!(
                 "replication of the source's last writes has made no progress for {STALL_MAX:?}"
             )));
         }
@@ -73,7 +73,11 @@ pub(crate) fn await_offset(shard: &Shard, offset: u64) -> Outcome<()> {
 }
 
 /// Waits until the import has caught up, and the user wants the cut-over.
-pub(crate) fn await_cut_over(options: &Options, board: &Arc<ImportState>, shards: &[Arc<Shard>]) {
+pub(crate) fn await_cut_over(
+    options: &Options,
+    import_state: &Arc<ImportState>,
+    shards: &[Arc<Shard>],
+) {
     // The second call covers the changes that arrived during the first.
     catch_up(shards);
     catch_up(shards);
@@ -88,15 +92,15 @@ pub(crate) fn await_cut_over(options: &Options, board: &Arc<ImportState>, shards
         let (enter, pid) = (if has_keyboard { "press Enter, or " } else { "" }, std::process::id());
         say(&format!("caught up; to cut over, {enter}run: kill -USR1 {pid}"));
         if has_keyboard {
-            let asked = Arc::clone(board);
-            board.spawn("keyboard", move || {
+            let asked = Arc::clone(import_state);
+            import_state.spawn("keyboard", move || {
                 if io::stdin().lock().skip_until(b'\n').is_ok_and(|bytes| bytes > 0) {
                     asked.cuts_over.store(true, SeqCst);
                 }
                 Ok(())
             });
         }
-        until(|| board.cuts_over.load(SeqCst));
+        until(|| import_state.cuts_over.load(SeqCst));
         catch_up(shards);
     }
     // Closing the terminal must not interrupt the import and leave the source paused.
@@ -123,7 +127,7 @@ pub(crate) fn check_rights(server: &Endpoint, reads_keys: bool) -> Outcome<()> {
     for words in [&["SCAN", "none"], &["DUMP", ""]].into_iter().filter(|_| reads_keys) {
         if let Some(why) = refusal(words)? {
             let addr = &server.addr;
-            return Err(Halt::Failed(format!(
+            return Err(StepError::Failed(format!(
                 "{addr} rejected SCAN or DUMP, which the comparison needs: {why}"
             )));
         }
@@ -149,12 +153,15 @@ pub(crate) struct Pause {
 
 impl Pause {
     /// Finds the primary of `servers`, and pauses its writes.
-    pub(crate) fn begin(board: &ImportState, servers: &[Endpoint]) -> Outcome<Self> {
+    pub(crate) fn begin(import_state: &ImportState, servers: &[Endpoint]) -> Outcome<Self> {
         let (primary, mut connection) = primary_of_any(servers)?;
         let addr = &primary.addr;
-        let mut notes = Vec::from_iter(pause(board, &primary, &mut connection)?.err().map(|why| {
-            format!("{why}, so writes that this server accepts after the cut-over are not copied")
-        }));
+        let mut notes =
+            Vec::from_iter(pause(import_state, &primary, &mut connection)?.err().map(|why| {
+                format!(
+                    "{why}, so writes that this server accepts after the cut-over are not copied"
+                )
+            }));
         let info = connection.info("replication")?;
         if info.get("role").is_none() {
             notes.push(format!(
@@ -174,7 +181,7 @@ impl Pause {
     pub(crate) fn offset(&self) -> Outcome<u64> {
         let why =
             || format!("{} does not report its replication offset in INFO", self.primary.addr);
-        self.info.number("master_repl_offset").ok_or_else(|| Halt::Failed(why()))
+        self.info.number("master_repl_offset").ok_or_else(|| StepError::Failed(why()))
     }
 
     /// Waits until `replica` has the primary's last write. Fails if the replica stops making
@@ -205,14 +212,14 @@ impl Pause {
                     continue;
                 }
             };
-            return Err(Halt::Failed(why).within(&replica.addr));
+            return Err(StepError::Failed(why).within(&replica.addr));
         }
     }
 
     /// Also pauses the replicas if sentinels monitor the primary. The pause blocks the sentinels'
     /// PUBLISH and the PING behind it, so they consider the primary down and would fail over to a
     /// replica. A paused replica applies nothing, so the import must already have the last write.
-    pub(crate) fn extend(&mut self, board: &ImportState) -> Outcome<()> {
+    pub(crate) fn extend(&mut self, import_state: &ImportState) -> Outcome<()> {
         let replicas = replicas_in(&self.info);
         if replicas.is_empty() || !self.is_certain() {
             return Ok(());
@@ -223,16 +230,18 @@ impl Pause {
             None => false,
         };
         for replica in replicas.iter().map(|addr| self.primary.at(addr)) {
-            let paused = self
-                .await_replica(&replica)
-                .and_then(|mut it| pause(board, &replica, &mut it)?.map_err(Halt::Failed));
+            let paused = self.await_replica(&replica).and_then(|mut it| {
+                pause(import_state, &replica, &mut it)?.map_err(StepError::Failed)
+            });
             let advice = "a sentinel could promote this unpaused replica, and later writes to it \
                           would be lost";
             match paused {
                 Ok(()) => {}
-                Err(Halt::Elsewhere) => return Err(Halt::Elsewhere),
+                Err(StepError::Elsewhere) => return Err(StepError::Elsewhere),
                 Err(why) if is_watched => {
-                    return Err(Halt::Failed(format!("{why}; {advice}: stop the sentinels first")));
+                    return Err(StepError::Failed(format!(
+                        "{why}; {advice}: stop the sentinels first"
+                    )));
                 }
                 Err(why) => self.notes.push(format!("{why}; {advice}: stop any sentinels now")),
             }
@@ -243,26 +252,26 @@ impl Pause {
 
 /// Pauses writes on `server` through `connection`. The inner error means that the server refused.
 fn pause(
-    board: &ImportState,
+    import_state: &ImportState,
     server: &Endpoint,
     connection: &mut Connection,
 ) -> Outcome<Result<(), String>> {
     // Hold the lock until the server has replied, so that `undo` can't run in between.
-    let mut paused = locked(&board.paused);
-    let paused = paused.as_mut().ok_or(Halt::Elsewhere)?;
+    let mut paused = locked(&import_state.paused);
+    let paused = paused.as_mut().ok_or(StepError::Elsewhere)?;
     paused.push(server.clone());
     let ms = (PAUSE_HOURS * 3_600_000).to_string();
     if let Value::Error(why) = connection.call(&["CLIENT", "PAUSE", &ms, "WRITE"])? {
         paused.pop();
         return Ok(Err(format!("{} rejected CLIENT PAUSE ({why})", server.addr)));
     }
-    board.paused_at.get_or_init(Instant::now);
+    import_state.paused_at.get_or_init(Instant::now);
     Ok(Ok(()))
 }
 
 /// What the user must know after a cut-over.
-pub(crate) fn notes(board: &ImportState, pauses: Vec<Pause>) -> Vec<String> {
-    let paused = locked(&board.paused);
+pub(crate) fn notes(import_state: &ImportState, pauses: Vec<Pause>) -> Vec<String> {
+    let paused = locked(&import_state.paused);
     let addrs: Vec<_> = paused.iter().flatten().map(|server| server.addr.as_str()).collect();
     let paused = (!addrs.is_empty()).then(|| {
         format!(
@@ -276,7 +285,7 @@ pub(crate) fn notes(board: &ImportState, pauses: Vec<Pause>) -> Vec<String> {
 }
 
 /// Unpauses the source after a failed cut-over, and returns the messages for the user.
-pub(crate) fn undo(board: &ImportState) -> Vec<String> {
+pub(crate) fn undo(import_state: &ImportState) -> Vec<String> {
     let unpause = |server: Endpoint| match server
         .connect()
         .and_then(|mut it| it.demand(&["CLIENT", "UNPAUSE"]))
@@ -284,5 +293,5 @@ pub(crate) fn undo(board: &ImportState) -> Vec<String> {
         Ok(_) => format!("{} accepts writes again.", server.addr),
         Err(why) => format!("{} may still be paused ({why}): send CLIENT UNPAUSE.", server.addr),
     };
-    locked(&board.paused).take().into_iter().flatten().map(unpause).collect()
+    locked(&import_state.paused).take().into_iter().flatten().map(unpause).collect()
 }

@@ -13,12 +13,12 @@ use quorate_resp::Value;
 use super::sketch;
 
 /// A read command, and the reply that it should produce.
-pub(crate) struct Probe {
+pub(crate) struct ReadCheck {
     pub(crate) words: Vec<Vec<u8>>,
     /// Extracts the part of the reply that is compared.
     pub(crate) shape: fn(Value) -> Value,
     pub(crate) expected: Value,
-    pub(crate) rule: Rule,
+    pub(crate) rule: MatchRule,
     /// The name of the checked property, for the message about a difference.
     pub(crate) what: &'static str,
     /// The number of trailing arguments that name the items of the reply, such as set members.
@@ -29,7 +29,7 @@ pub(crate) struct Probe {
 
 /// How a reply is compared with the expected value.
 #[derive(Clone, Copy)]
-pub(crate) enum Rule {
+pub(crate) enum MatchRule {
     Equal,
     /// The reply is an expiry time, which some sources report only approximately.
     Deadline,
@@ -51,7 +51,7 @@ struct GroupSummary {
 }
 
 /// Makes the probes of one key.
-pub(crate) struct Probes<'a> {
+pub(crate) struct CheckBuilder<'a> {
     key: &'a Key,
     /// Hash fields that expire before this time may be missing from the source or the cluster.
     settled_ms: u64,
@@ -63,7 +63,7 @@ pub(crate) struct Probes<'a> {
     /// When the last field expires, which deletes the hash, or `u64::MAX` if it never does.
     last_field_deadline_ms: Option<u64>,
     groups: BTreeMap<Vec<u8>, GroupSummary>,
-    out: Vec<Probe>,
+    out: Vec<ReadCheck>,
 }
 
 fn bulk(bytes: impl Into<Vec<u8>>) -> Value {
@@ -141,7 +141,7 @@ fn by_name(reply: Value, fields: &[&str]) -> Value {
     Value::Array(all.iter().filter_map(row).collect::<BTreeMap<_, _>>().into_values().collect())
 }
 
-impl<'a> Probes<'a> {
+impl<'a> CheckBuilder<'a> {
     pub(crate) fn new(key: &'a Key, settled_ms: u64) -> Self {
         let (groups, out) = Default::default();
         let (length, expired, first_field_deadline_ms, last_field_deadline_ms) = Default::default();
@@ -163,11 +163,11 @@ impl<'a> Probes<'a> {
         more: Vec<Vec<u8>>,
         what: &'static str,
         expected: Value,
-    ) -> &mut Probe {
+    ) -> &mut ReadCheck {
         let command = command.iter().map(|word| word.as_bytes().to_vec());
         let words = command.chain([self.key.name.clone()]).chain(more).collect();
-        let (rule, deadline_ms) = (Rule::Equal, self.key.deadline_ms);
-        self.out.push_mut(Probe {
+        let (rule, deadline_ms) = (MatchRule::Equal, self.key.deadline_ms);
+        self.out.push_mut(ReadCheck {
             words,
             shape: |it| it,
             expected,
@@ -185,7 +185,7 @@ impl<'a> Probes<'a> {
     }
 
     /// The probes for the next piece.
-    pub(crate) fn of(&mut self, piece: Piece) -> Vec<Probe> {
+    pub(crate) fn of(&mut self, piece: Piece) -> Vec<ReadCheck> {
         let (from, count) = (self.length, piece.elements());
         if !matches!(piece, Piece::Group(_)) {
             self.length += count as u64;
@@ -239,7 +239,7 @@ impl<'a> Probes<'a> {
         let (expired, fields): (Vec<_>, Vec<_>) = fields.into_iter().partition(is_settled);
         self.expired += expired.len() as u64;
         if !expired.is_empty() {
-            self.field_deadlines(&expired).rule = Rule::EqualOrGone;
+            self.field_deadlines(&expired).rule = MatchRule::EqualOrGone;
         }
         if fields.is_empty() {
             return;
@@ -253,7 +253,7 @@ impl<'a> Probes<'a> {
         self.field_deadlines(&fields).deadline_ms = deadline_ms;
     }
 
-    fn field_deadlines(&mut self, fields: &[Field]) -> &mut Probe {
+    fn field_deadlines(&mut self, fields: &[Field]) -> &mut ReadCheck {
         let names = fields.iter().map(|it| it.name.clone());
         let listed = [word("FIELDS"), word(fields.len())].into_iter().chain(names).collect();
         let expected = array(fields, |it| deadline(it.deadline_ms));
@@ -288,11 +288,11 @@ impl<'a> Probes<'a> {
         self.add(&["XPENDING"], more.clone(), what, expected).shape = |it| columns(it, &[0, 3]);
         let times = array(all, |it| int(it.delivered_ms));
         let probe = self.add(&["XPENDING"], more, "idle times of pending entries", times);
-        (probe.shape, probe.rule) = (|it| columns(it, &[2]), Rule::Since);
+        (probe.shape, probe.rule) = (|it| columns(it, &[2]), MatchRule::Since);
     }
 
     /// The probes for the key as a whole, after its last piece.
-    pub(crate) fn finish(mut self) -> Vec<Probe> {
+    pub(crate) fn finish(mut self) -> Vec<ReadCheck> {
         let length = match self.key.kind {
             Kind::String | Kind::Json => None,
             Kind::List => Some("LLEN"),
@@ -303,14 +303,14 @@ impl<'a> Probes<'a> {
         };
         if let Some(command) = length {
             let first_ms = earlier(self.key.deadline_ms, self.first_field_deadline_ms);
-            let rule = Rule::DownTo(self.length - self.expired);
+            let rule = MatchRule::DownTo(self.length - self.expired);
             let probe = self.add(&[command], Vec::new(), "length", int(self.length));
             (probe.rule, probe.deadline_ms) = (rule, first_ms);
         }
         let end_ms = earlier(self.key.deadline_ms, self.last_field_deadline_ms);
         let probe =
             self.add(&["PEXPIRETIME"], Vec::new(), "deadline", deadline(self.key.deadline_ms));
-        (probe.rule, probe.deadline_ms) = (Rule::Deadline, end_ms);
+        (probe.rule, probe.deadline_ms) = (MatchRule::Deadline, end_ms);
         if self.key.kind == Kind::Stream {
             self.all_groups();
         }

@@ -85,7 +85,7 @@ impl Position {
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Record {
+pub(crate) struct ProgressRecord {
     /// The import's random run ID, which also names its spool directory.
     pub(crate) run: u64,
     /// Identifies the source and the options. Only an import with the same value can resume.
@@ -102,7 +102,7 @@ pub(crate) struct Record {
     pub(crate) shards: BTreeMap<String, (String, Position)>,
 }
 
-impl Record {
+impl ProgressRecord {
     pub(crate) fn position(&self, shard: &str) -> (&str, Position) {
         self.shards.get(shard).map_or(("", Position::Start), |(id, position)| (id, *position))
     }
@@ -172,7 +172,7 @@ mod tests {
         let (source, spoiled) = ("a \"file\"".to_owned(), Some("why".to_owned()));
         let (databases, matches) = ([(20, 3)].into(), vec!["a*".to_owned()]);
         let mapping = Mapping { databases, matches, prefix: "p:".to_owned() };
-        let record = Record {
+        let record = ProgressRecord {
             run: 9,
             source,
             mapping,
@@ -181,13 +181,13 @@ mod tests {
             spoiled,
             shards: shards.into(),
         };
-        assert_eq!(Record::decode(record.encode().as_bytes()).as_ref(), Some(&record));
+        assert_eq!(ProgressRecord::decode(record.encode().as_bytes()).as_ref(), Some(&record));
         assert!(record.encode().contains(r#""merges":true"#));
         let released = br#"{"run":9,"source":"","merges":true,"spoiled":null,"shards":[]}"#;
         assert_eq!(
-            Record::decode(released),
-            Some(Record { run: 9, merges: true, ..Record::default() })
+            ProgressRecord::decode(released),
+            Some(ProgressRecord { run: 9, merges: true, ..ProgressRecord::default() })
         );
-        assert_eq!(Record::decode(b"somebody else's"), None);
+        assert_eq!(ProgressRecord::decode(b"somebody else's"), None);
     }
 }

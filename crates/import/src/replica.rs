@@ -7,38 +7,38 @@ use std::sync::atomic::Ordering::SeqCst;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Arc, Mutex};
 
-use quorate_client::halt::{Halt, Outcome};
+use quorate_client::halt::{Outcome, StepError};
 use quorate_client::progress::{Unit, say};
 use quorate_client::redis::connection::{Connection, Endpoint};
 
 use super::again::{self, InexactKeys};
-use super::blocks::Blocks;
+use super::blocks::BlockBuilder;
 use super::board::{ImportState, Shard, locked};
 use super::changed::ChangedKeys;
-use super::commands::{self, Command, Commands, Origin};
+use super::commands::{self, Command, CommandReader, Origin};
 use super::compare::Comparison;
-use super::dumps::Dumps;
+use super::dumps::DumpFetcher;
 use super::files::{InputFile, failed};
-use super::link::Link;
+use super::link::ReplicationLink;
 use super::options::Options;
 use super::pause::{self, Pause};
-use super::record::{Position, Record};
+use super::record::{Position, ProgressRecord};
 use super::rewrite;
 use super::routes::Routes;
 use super::servers::{Servers, primary_of_any};
 use super::sink::{self, Sink};
 use super::source::Source;
 use super::spool::Spool;
-use super::survey::Survey;
+use super::survey::SourceStats;
 use super::target::Target;
-use super::unverified::Unverified;
+use super::unverified::UnverifiedKeys;
 use super::verifier::Verifier;
 
 const BUFFER_BYTES: usize = 64 * 1024;
 
-pub(crate) struct Replica<'a> {
+pub(crate) struct ReplicaSource<'a> {
     options: &'a Options,
-    board: &'a Arc<ImportState>,
+    import_state: &'a Arc<ImportState>,
     addr: String,
     /// Commands are not replayed, and only name the keys that are copied again.
     copies_again: bool,
@@ -51,16 +51,16 @@ pub(crate) struct Replica<'a> {
     snapshots: Vec<Mutex<Option<(u64, InputFile)>>>,
     /// The primary of each shard, as found by the cut-over.
     primaries: Mutex<Vec<Endpoint>>,
-    unverified: Arc<Unverified>,
+    unverified: Arc<UnverifiedKeys>,
     /// How many keys the scan before the pause has compared.
     scanned: AtomicU64,
 }
 
-impl<'a> Replica<'a> {
+impl<'a> ReplicaSource<'a> {
     pub(crate) fn open(
         server: &Endpoint,
         options: &'a Options,
-        board: &'a Arc<ImportState>,
+        import_state: &'a Arc<ImportState>,
         spool_dir: &Path,
         (routes, is_shared): (&Routes, bool),
     ) -> Outcome<Self> {
@@ -74,7 +74,7 @@ impl<'a> Replica<'a> {
         let spool = |at: usize| Spool::open(spool_dir.join(at.to_string())).map(Arc::new);
         Ok(Self {
             options,
-            board,
+            import_state,
             addr: server.addr.clone(),
             copies_again,
             has_stopped_replay: AtomicBool::new(false),
@@ -92,16 +92,16 @@ impl<'a> Replica<'a> {
         self.options.follows && !self.options.checks
     }
 
-    fn link(&self, at: usize) -> Outcome<Link> {
+    fn link(&self, at: usize) -> Outcome<ReplicationLink> {
         let ((_, servers), shard) =
-            self.servers.shards.get(at).zip(self.shards.get(at)).ok_or(Halt::Elsewhere)?;
-        let spool = self.spools.get(at).cloned().ok_or(Halt::Elsewhere)?;
+            self.servers.shards.get(at).zip(self.shards.get(at)).ok_or(StepError::Elsewhere)?;
+        let spool = self.spools.get(at).cloned().ok_or(StepError::Elsewhere)?;
         let psync = self.options.psync.clone();
-        Ok(Link { servers: servers.clone(), psync, shard: Arc::clone(shard), spool })
+        Ok(ReplicationLink { servers: servers.clone(), psync, shard: Arc::clone(shard), spool })
     }
 
     /// Fetches a shard's snapshot if it is needed, and starts spooling the shard's commands.
-    fn connect(&self, at: usize, record: &Record) -> Outcome<Option<(u64, InputFile)>> {
+    fn connect(&self, at: usize, record: &ProgressRecord) -> Outcome<Option<(u64, InputFile)>> {
         let mut link = self.link(at)?;
         let (id, position) = record.position(&link.shard.name);
         id.clone_into(&mut locked(&link.shard.id));
@@ -111,10 +111,10 @@ impl<'a> Replica<'a> {
             Position::Snapshot { base, .. } => (base, true),
             Position::Again => {
                 let why = "the cut-over was interrupted while keys were being recopied";
-                return Err(Halt::Spoiled(why.to_owned()));
+                return Err(StepError::Spoiled(why.to_owned()));
             }
             _ => {
-                let (base, fetched_on) = link.fetch(self.board, self.follows())?;
+                let (base, fetched_on) = link.fetch(self.import_state, self.follows())?;
                 connection = Some(fetched_on);
                 (base, true)
             }
@@ -130,22 +130,26 @@ impl<'a> Replica<'a> {
             let end = link.spool.recover(offset, connection.is_none());
             link.shard.received.store(end.map_err(|error| failed(&path, error))?, SeqCst);
             let connection = connection.map_or_else(|| link.resume(), Ok)?;
-            self.board.spawn("link", move || link.follow(connection));
+            self.import_state.spawn("link", move || link.follow(connection));
         }
         Ok(snapshot.map(|part| (offset, part)))
     }
 
     fn begin(&self, what: &'static str) {
         let bytes = |one: &Mutex<Option<(u64, InputFile)>>| locked(one).as_ref().map(|it| it.1.end);
-        self.board.begin(what, Unit::Bytes, self.snapshots.iter().filter_map(bytes).sum());
+        self.import_state.begin(what, Unit::Bytes, self.snapshots.iter().filter_map(bytes).sum());
     }
 
     /// Passes a shard's snapshot to `sink`. Returns the position of the commands that follow it.
     fn snapshot(&self, at: usize, done: u64, sink: &mut dyn Sink) -> Outcome<Position> {
-        let snapshot = locked(self.snapshots.get(at).ok_or(Halt::Elsewhere)?);
+        let snapshot = locked(self.snapshots.get(at).ok_or(StepError::Elsewhere)?);
         let Some((base, part)) = &*snapshot else { return Ok(Position::Start) };
-        let db =
-            sink::snapshot(part.read(0, self.board), [*base, done], &self.options.selection, sink);
+        let db = sink::snapshot(
+            part.read(0, self.import_state),
+            [*base, done],
+            &self.options.selection,
+            sink,
+        );
         Ok(Position::Commands { offset: *base, db: db.map_err(|halt| halt.within(self.name(at)))? })
     }
 
@@ -154,21 +158,26 @@ impl<'a> Replica<'a> {
     }
 
     /// Recopies the data of a paused shard that replaying its commands may not have reproduced.
-    fn copy_again(&self, at: usize, mut inexact: InexactKeys, blocks: &mut Blocks) -> Outcome<()> {
+    fn copy_again(
+        &self,
+        at: usize,
+        mut inexact: InexactKeys,
+        blocks: &mut BlockBuilder,
+    ) -> Outcome<()> {
         if self.options.compared_max == 0 {
             return Ok(());
         }
-        let primary = locked(&self.primaries).get(at).cloned().ok_or(Halt::Elsewhere)?;
+        let primary = locked(&self.primaries).get(at).cloned().ok_or(StepError::Elsewhere)?;
         blocks.reach(Position::Again);
         let unverified = self.unverified.keys();
         if let (Some(keys), u64::MAX) = (&unverified, self.options.compared_max) {
             inexact.retain(keys);
         }
-        let mut dumps = Dumps::open(&primary, &self.options.selection)?;
+        let mut dumps = DumpFetcher::open(&primary, &self.options.selection)?;
         inexact.copy_again(&mut dumps, blocks)?;
         again::copy_groups(unverified, &mut dumps, blocks)?;
         // Fail if the pause has ended: the copies may include writes that would also be replayed.
-        locked(&self.board.paused).as_ref().map(drop).ok_or(Halt::Elsewhere)
+        locked(&self.import_state.paused).as_ref().map(drop).ok_or(StepError::Elsewhere)
     }
 
     /// Compares as many keys as possible while the source still accepts writes.
@@ -176,7 +185,7 @@ impl<'a> Replica<'a> {
         say("comparing the keys while the source still accepts writes");
         let primary = |(_, servers): &(String, Vec<Endpoint>)| Ok(primary_of_any(servers)?.0);
         let primaries = self.servers.shards.iter().map(primary).collect::<Outcome<Vec<_>>>()?;
-        let mut verifier = Verifier::open((self, &primaries), self.options, self.board)?;
+        let mut verifier = Verifier::open((self, &primaries), self.options, self.import_state)?;
         self.scanned.store(verifier.before_pause(target, &self.unverified)?, SeqCst);
         pause::catch_up(&self.shards);
         Ok(())
@@ -185,9 +194,9 @@ impl<'a> Replica<'a> {
     /// Prepares to copy the keys that the commands of a shard change after `position`.
     fn changed(&self, at: usize, position: Position) -> Outcome<ChangedKeys<'_>> {
         self.has_stopped_replay.fetch_or(matches!(position, Position::Changes { .. }), SeqCst);
-        let server = self.servers.firsts().nth(at).ok_or(Halt::Elsewhere)?;
+        let server = self.servers.firsts().nth(at).ok_or(StepError::Elsewhere)?;
         let selection = &self.options.selection;
-        Ok(ChangedKeys::new(Dumps::open(server, selection)?, selection, position))
+        Ok(ChangedKeys::new(DumpFetcher::open(server, selection)?, selection, position))
     }
 
     /// Replays `command`, or returns why its keys must be copied instead.
@@ -195,7 +204,7 @@ impl<'a> Replica<'a> {
         &self,
         command: &Command<'_>,
         (db, origin): (&mut u64, Origin),
-        blocks: &mut Blocks,
+        blocks: &mut BlockBuilder,
     ) -> Outcome<Option<String>> {
         let (args, selection) = (command.args, &self.options.selection);
         if rewrite::omits_rounding(args) && !selection.leaves_out((*db, args.at(1))) {
@@ -206,28 +215,30 @@ impl<'a> Replica<'a> {
         }
         match commands::replay(command, db, (origin, selection), blocks) {
             // The command stays in the stream, and does not reveal which keys to copy.
-            Err(Halt::Unfit(why))
+            Err(StepError::Unfit(why))
                 if command.hides_keys() || commands::written(*db, args).is_empty() =>
             {
-                Err(Halt::Spoiled(format!("{why}; {}", sink::WAY_OUT)))
+                Err(StepError::Spoiled(format!("{why}; {}", sink::WAY_OUT)))
             }
-            Err(Halt::Unfit(why)) => Ok(Some(why)),
+            Err(StepError::Unfit(why)) => Ok(Some(why)),
             outcome => outcome.map(|()| None),
         }
     }
 
     /// Follows the commands of a shard from `from` on, until its spool is closed.
-    fn follow(&self, at: usize, from: Position, blocks: &mut Blocks) -> Outcome<()> {
+    fn follow(&self, at: usize, from: Position, blocks: &mut BlockBuilder) -> Outcome<()> {
         let (Position::Commands { offset, mut db } | Position::Changes { offset, mut db }) = from
         else {
-            return Err(Halt::Failed(format!("can't follow commands from the position {from:?}")));
+            return Err(StepError::Failed(format!(
+                "can't follow commands from the position {from:?}"
+            )));
         };
-        let Link { spool, shard, .. } = self.link(at)?;
+        let ReplicationLink { spool, shard, .. } = self.link(at)?;
         let is_first = at == 0;
         let origin =
             if self.servers.is_cluster { Origin::Shard { is_first } } else { Origin::Whole };
         let input = BufReader::with_capacity(BUFFER_BYTES, spool.reader(offset));
-        let mut commands = Commands::new(input, offset);
+        let mut commands = CommandReader::new(input, offset);
         blocks.reach(from);
         blocks.flush()?;
         // Keep the snapshot until the cluster has all of it, because a resumed import may need it.
@@ -242,7 +253,7 @@ impl<'a> Replica<'a> {
         loop {
             let (input, offset) = (&commands.input, commands.offset);
             if let Some(changed) = &mut changed {
-                changed.copy((offset, db), (self.board, &shard), blocks)?;
+                changed.copy((offset, db), (self.import_state, &shard), blocks)?;
             } else if !blocks.is_in_transaction
                 && input.buffer().is_empty()
                 && input.get_ref().would_wait()
@@ -275,7 +286,7 @@ impl<'a> Replica<'a> {
                     }
                 }
                 Ok(None) => {
-                    return Err(Halt::Spoiled(
+                    return Err(StepError::Spoiled(
                         "data is missing from the spool directory".to_owned(),
                     ));
                 }
@@ -287,7 +298,7 @@ impl<'a> Replica<'a> {
 
 /// Sends the commands that were replayed, so that every later block stores a position from which
 /// a resumed import does not replay.
-fn stop_replay(why: &str, position: Position, blocks: &mut Blocks) -> Outcome<()> {
+fn stop_replay(why: &str, position: Position, blocks: &mut BlockBuilder) -> Outcome<()> {
     say(&format!(
         "can't replay {why}. From now on, the import fetches changed keys with DUMP instead"
     ));
@@ -297,7 +308,7 @@ fn stop_replay(why: &str, position: Position, blocks: &mut Blocks) -> Outcome<()
     Ok(())
 }
 
-impl Source for Replica<'_> {
+impl Source for ReplicaSource<'_> {
     fn identity(&self) -> String {
         // Omit the address when following: after a failover, another server has the same stream,
         // and PSYNC verifies that.
@@ -315,17 +326,17 @@ impl Source for Replica<'_> {
         Some(&self.servers)
     }
 
-    fn prepare(&mut self, record: &Record, survey: &mut Survey) -> Outcome<()> {
+    fn prepare(&mut self, record: &ProgressRecord, source_stats: &mut SourceStats) -> Outcome<()> {
         self.servers.check_slots()?;
-        self.board.begin("received", Unit::Bytes, 0);
-        let snapshots = self.board.each(self.shards.len(), |at| self.connect(at, record))?;
+        self.import_state.begin("received", Unit::Bytes, 0);
+        let snapshots = self.import_state.each(self.shards.len(), |at| self.connect(at, record))?;
         self.snapshots = snapshots.into_iter().map(Mutex::new).collect();
         self.servers.check_slots()?;
         if self.follows() {
-            *locked(&self.board.followed) = (self.shards.clone(), "bytes");
+            *locked(&self.import_state.followed) = (self.shards.clone(), "bytes");
         }
         self.begin("checked");
-        (0..self.shards.len()).try_for_each(|at| self.snapshot(at, 0, survey).map(drop))?;
+        (0..self.shards.len()).try_for_each(|at| self.snapshot(at, 0, source_stats).map(drop))?;
         self.begin("copied");
         Ok(())
     }
@@ -339,7 +350,7 @@ impl Source for Replica<'_> {
         self.holds_expiry() && !self.has_stopped_replay.load(SeqCst)
     }
 
-    fn copy(&self, at: usize, from: Position, blocks: &mut Blocks) -> Outcome<()> {
+    fn copy(&self, at: usize, from: Position, blocks: &mut BlockBuilder) -> Outcome<()> {
         let reached = match from {
             Position::Commands { .. } | Position::Changes { .. } => from,
             Position::Snapshot { items, .. } => self.snapshot(at, items, blocks)?,
@@ -356,8 +367,8 @@ impl Source for Replica<'_> {
             self.compare_before_pause(target)?;
         }
         say("pausing writes on the source");
-        let begin = |at| Pause::begin(self.board, &self.link(at)?.servers);
-        let mut pauses = self.board.each(self.shards.len(), begin)?;
+        let begin = |at| Pause::begin(self.import_state, &self.link(at)?.servers);
+        let mut pauses = self.import_state.each(self.shards.len(), begin)?;
         if !pauses.iter().all(Pause::is_certain) {
             // Only a comparison of all keys can notice a client that continues to write.
             self.unverified.add_all();
@@ -365,7 +376,7 @@ impl Source for Replica<'_> {
         for (pause, shard) in pauses.iter_mut().zip(&self.shards) {
             pause::await_offset(shard, pause.offset()?)
                 .map_err(|halt| halt.within(&pause.primary.addr))?;
-            pause.extend(self.board)?;
+            pause.extend(self.import_state)?;
             locked(&self.primaries).push(pause.primary.clone());
         }
         // Keys that migrated to a new source shard would only have been seen as deletions.
@@ -373,11 +384,11 @@ impl Source for Replica<'_> {
         // Order matters: once the application writes to the cluster, no more source commands may
         // reach it. The source's expirations would delete live keys.
         self.spools.iter().for_each(|spool| spool.close());
-        locked(&self.board.followed).0.clear();
-        Ok(pause::notes(self.board, pauses))
+        locked(&self.import_state.followed).0.clear();
+        Ok(pause::notes(self.import_state, pauses))
     }
 
-    fn compare(&self, survey: &Survey, comparison: &mut Comparison) -> Outcome<()> {
+    fn compare(&self, source_stats: &SourceStats, comparison: &mut Comparison) -> Outcome<()> {
         if self.follows() {
             if !comparison.wants_keys() {
                 let note = "with --compare 0, nothing is recopied at the cut-over, so the \
@@ -386,7 +397,7 @@ impl Source for Replica<'_> {
                 comparison.notes.push(note.to_owned());
             }
             let primaries = locked(&self.primaries);
-            let mut verifier = Verifier::open((self, &primaries), self.options, self.board)?;
+            let mut verifier = Verifier::open((self, &primaries), self.options, self.import_state)?;
             return match self.unverified.take() {
                 Some(keys) => verifier.compare_rest(keys, self.scanned.load(SeqCst), comparison),
                 None => verifier.compare_all(comparison),
@@ -396,6 +407,6 @@ impl Source for Replica<'_> {
         for at in (0..self.shards.len()).filter(|_| self.options.compared_max > 0) {
             self.snapshot(at, 0, comparison)?;
         }
-        comparison.count(&survey.databases)
+        comparison.count(&source_stats.databases)
     }
 }

@@ -5,12 +5,12 @@ use std::time::Duration;
 
 use serde_json::json;
 
-use super::survey::Survey;
+use super::survey::SourceStats;
 
 /// A summary of the source's contents, and of what was copied.
 #[derive(Debug, Default)]
 pub struct Report {
-    pub(crate) survey: Survey,
+    pub(crate) source_stats: SourceStats,
     /// Keys that a pattern has left out.
     pub(crate) skipped: u64,
     /// The free memory below the cluster's memory limit, if it has one.
@@ -49,16 +49,17 @@ impl Report {
 
     /// True if a check has found something that can't be imported.
     pub fn has_problems(&self) -> bool {
-        self.survey.problems.count > 0
+        self.source_stats.problems.count > 0
     }
 
     /// Returns the estimated memory usage of the keys in the source's snapshot.
     pub fn memory_bytes(&self) -> u64 {
-        self.survey.memory_bytes
+        self.source_stats.memory_bytes
     }
 
     fn json(&self) -> serde_json::Value {
-        let Survey { kinds, libraries, commands, memory_bytes, problems, notes, .. } = &self.survey;
+        let SourceStats { kinds, libraries, commands, memory_bytes, problems, notes, .. } =
+            &self.source_stats;
         let mut json = match self.copied {
             _ if self.is_without_keys => json!({
                 "problem_count": problems.count,
@@ -96,11 +97,14 @@ impl Report {
     }
 
     fn table(&self, out: &mut dyn Write) -> std::io::Result<()> {
-        let survey = &self.survey;
+        let source_stats = &self.source_stats;
         let mut row = |name: &str, text: String| writeln!(out, "{name:<12}{text}");
         self.users.map_or(Ok(()), |users| row("users", users.to_string()))?;
         if self.is_without_keys {
-            row("problems", format!("{}{}", survey.problems.count, survey.problems.lines()))?;
+            row(
+                "problems",
+                format!("{}{}", source_stats.problems.count, source_stats.problems.lines()),
+            )?;
         } else if let Some(ImportSummary { keys, compared, took, paused }) = self.copied {
             row("keys", keys.to_string())?;
             row("compared", format!("{compared} keys, no difference"))?;
@@ -109,23 +113,29 @@ impl Report {
                 row("paused", format!("{:.2} s until now", paused.as_secs_f64()))?;
             }
         } else {
-            row("keys", survey.kinds.values().sum::<u64>().to_string())?;
-            for (kind, count) in &survey.kinds {
+            row("keys", source_stats.kinds.values().sum::<u64>().to_string())?;
+            for (kind, count) in &source_stats.kinds {
                 row(&format!("  {kind}"), count.to_string())?;
             }
-            row("databases", survey.databases.len().to_string())?;
-            row("libraries", survey.libraries.len().to_string())?;
-            if survey.commands > 0 {
-                row("commands", format!("{}; what they add is not counted", survey.commands))?;
+            row("databases", source_stats.databases.len().to_string())?;
+            row("libraries", source_stats.libraries.len().to_string())?;
+            if source_stats.commands > 0 {
+                row(
+                    "commands",
+                    format!("{}; what they add is not counted", source_stats.commands),
+                )?;
             }
             let free = self.free_bytes.map(|bytes| format!(", of {} that are free", mib(bytes)));
-            let memory = mib(survey.memory_bytes);
+            let memory = mib(source_stats.memory_bytes);
             row("memory", format!("about {memory} MiB{}", free.unwrap_or_default()))?;
-            row("problems", format!("{}{}", survey.problems.count, survey.problems.lines()))?;
+            row(
+                "problems",
+                format!("{}{}", source_stats.problems.count, source_stats.problems.lines()),
+            )?;
         }
         if self.skipped > 0 {
             row("skipped", format!("{} keys", self.skipped))?;
         }
-        survey.notes.iter().try_for_each(|note| writeln!(out, "note: {note}"))
+        source_stats.notes.iter().try_for_each(|note| writeln!(out, "note: {note}"))
     }
 }

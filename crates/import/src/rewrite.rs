@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering::SeqCst;
 use quorate_api::{Args, OwnedArgs};
 
 use super::commands::{CommandAction, is, number};
-use super::mapping::Selection;
+use super::mapping::KeyFilter;
 
 /// A script that emulates HPEXPIREAT with both XX and LT, which Valkey allows. No single Quorate
 /// command has that effect.
@@ -17,7 +17,7 @@ const SHORTEN: &str = "for at = 2, #ARGV do
 end";
 
 /// Returns the command that is sent to the cluster in place of `args`.
-pub(crate) fn of(args: Args<'_>, selection: &Selection) -> CommandAction {
+pub(crate) fn of(args: Args<'_>, selection: &KeyFilter) -> CommandAction {
     match args.at(0).to_ascii_uppercase().as_slice() {
         b"XADD" | b"XTRIM" => stream(args, selection),
         b"HPEXPIREAT" => field_deadlines(args),
@@ -120,7 +120,7 @@ pub(crate) fn stream_options(args: Args<'_>) -> impl Iterator<Item = std::ops::R
 
 /// Removes the options of XADD or XTRIM that the cluster would reject. Redis replicates an
 /// approximate trim as an exact trim but keeps its LIMIT, which is an error from any other client.
-fn stream(args: Args<'_>, selection: &Selection) -> CommandAction {
+fn stream(args: Args<'_>, selection: &KeyFilter) -> CommandAction {
     let (mut kept, mut end, mut is_named) = (vec![0, 1], 2, false);
     for option in stream_options(args) {
         let name = args.at(option.start);

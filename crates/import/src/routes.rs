@@ -17,12 +17,12 @@ use quorate_api::namespace::{NamespaceId, Namespaces};
 use quorate_api::scope::{DataAccess, FullScope, Scope};
 use quorate_api::shards::{Ownership, ShardId, ShardMap};
 use quorate_api::{Args, OwnedArgs, Reply, command};
-use quorate_client::halt::{Halt, Outcome};
+use quorate_client::halt::{Outcome, StepError};
 use quorate_client::redis::connection::put_command;
 
 use self::markers::Marker;
 use super::commands::{self, is};
-use super::record::{Position, Record};
+use super::record::{Position, ProgressRecord};
 use super::translation::{self, LISTS_OF_KEYS};
 
 /// The prefix of the import's own marker keys and temporary keys.
@@ -88,7 +88,11 @@ impl Route {
 
     /// Returns the ID of the source shard `name` and this route's position in it, from `record`.
     /// After a split, both halves inherit the position of the route from which they were split.
-    pub(crate) fn position_in(&self, record: &Record, name: &str) -> Option<(String, Position)> {
+    pub(crate) fn position_in(
+        &self,
+        record: &ProgressRecord,
+        name: &str,
+    ) -> Option<(String, Position)> {
         let width = |stored: &str| {
             let (first, last) = stored.strip_prefix(name)?.strip_prefix(" to ")?.split_once('-')?;
             let (around, own) =
@@ -103,7 +107,7 @@ impl Route {
 }
 
 /// A route, a database, and the command to send there. `None` means the unchanged source command.
-pub(crate) type Routed<'a> = (&'a Route, u64, Option<OwnedArgs>);
+pub(crate) type RoutedCommand<'a> = (&'a Route, u64, Option<OwnedArgs>);
 
 /// All routes to a cluster.
 #[derive(Debug, PartialEq, Eq)]
@@ -185,20 +189,20 @@ impl Routes {
         !self.namespaces.is_slots_only()
     }
 
-    /// Returns the value for [`Record::layout`].
+    /// Returns the value for [`ProgressRecord::layout`].
     pub(crate) fn layout(&self) -> u64 {
         if self.has_namespaces() { self.shard_count.into() } else { 0 }
     }
 
     /// Fails if a cluster with namespaces has split since the import of `record` began. Marker keys
     /// cannot detect such a split, so a flush may have missed the new shard.
-    pub(crate) fn check_layout(&self, record: &Record) -> Outcome<()> {
+    pub(crate) fn check_layout(&self, record: &ProgressRecord) -> Outcome<()> {
         if self.layout() == record.layout {
             return Ok(());
         }
         let why = "a namespace was created or split during the import, so the new shard may have \
                    missed commands";
-        Err(Halt::Spoiled(why.to_owned()))
+        Err(StepError::Spoiled(why.to_owned()))
     }
 
     pub(crate) fn has_shards(&self) -> bool {
@@ -259,7 +263,7 @@ impl Routes {
     ///
     /// # Errors
     /// The command must access keys in different slots or namespaces atomically.
-    pub(crate) fn divide(&self, db: u64, args: Args<'_>) -> Outcome<Vec<Routed<'_>>> {
+    pub(crate) fn divide(&self, db: u64, args: Args<'_>) -> Outcome<Vec<RoutedCommand<'_>>> {
         let is_any = |names: &[&str]| names.iter().any(|name| is(args.at(0), name));
         // A second flush of a shard would remove the keys that its first route has received since
         // the first flush. The shard's other routes only store their positions.
@@ -293,7 +297,9 @@ impl Routes {
             _ => "the command accesses keys in several slots or namespaces".to_owned(),
         };
         let what = commands::describe(db, args);
-        Err(Halt::Spoiled(format!("{what} can't be replayed in a cluster with shards ({why})")))
+        Err(StepError::Spoiled(format!(
+            "{what} can't be replayed in a cluster with shards ({why})"
+        )))
     }
 }
 
@@ -310,7 +316,7 @@ mod tests {
         let at = |offset| (String::new(), Position::Commands { offset, db: 0 });
         let stored = [("a", 1), ("a to 0-8191", 2), ("a to 0-99", 3), ("ab to 100-199", 4)];
         let shards = stored.map(|(name, offset)| (name.to_owned(), at(offset))).into();
-        let record = Record { shards, ..Record::default() };
+        let record = ProgressRecord { shards, ..ProgressRecord::default() };
         let found = routes.all().map(|route| route.position_in(&record, "a").unwrap());
         assert_eq!(Vec::from_iter(found), [1, 3, 2, 1, 2, 1].map(at));
         assert_eq!(OUTER_TAGS.map(|tag| slot(tag.as_bytes())), [0, SLOTS - 1]);
@@ -358,19 +364,24 @@ mod tests {
         for line in ["RENAME a q", "MOVE a 3", "SWAPDB 0 1"] {
             assert!(divided(&routes, 0, line).contains("can't be replayed"), "{line}");
         }
-        assert!(routes.check_layout(&Record { layout: 3, ..Record::default() }).is_ok());
-        assert!(matches!(routes.check_layout(&Record::default()), Err(Halt::Spoiled(_))));
+        assert!(
+            routes.check_layout(&ProgressRecord { layout: 3, ..ProgressRecord::default() }).is_ok()
+        );
+        assert!(matches!(
+            routes.check_layout(&ProgressRecord::default()),
+            Err(StepError::Spoiled(_))
+        ));
     }
 
     #[test]
     fn marker_keys_reach_the_slots_of_a_spread_prefix_that_contains_braces() {
         // All keys of the last prefix are in slot 15495, so shard 2 needs no route.
-        for (prefix, chains) in [("p:", 3), ("p:{", 3), ("p:{}", 3), ("p:{a}", 2)] {
+        for (prefix, checkpoints) in [("p:", 3), ("p:{", 3), ("p:{}", 3), ("p:{a}", 2)] {
             let map = with_namespaces(&[&[(2, prefix)]]);
             let plan = map.plan_slots(ShardId(2), "15400-15500".parse().unwrap());
             let routes = Routes::of_map(&map.after(&plan).unwrap());
             assert_own_keys_are_on_their_routes(&routes);
-            assert!(routes.shards().map(|route| route.chain).eq(1..=chains), "{prefix}");
+            assert!(routes.shards().map(|route| route.chain).eq(1..=checkpoints), "{prefix}");
         }
     }
 
@@ -397,7 +408,7 @@ mod tests {
     }
 
     fn divided(routes: &Routes, db: u64, line: &str) -> String {
-        let shown = |(route, db, other): Routed<'_>| {
+        let shown = |(route, db, other): RoutedCommand<'_>| {
             let words = other.iter().flat_map(|it| it.as_args().iter_from(0));
             let words = String::from_iter(words.map(|word| format!(" {}", word.escape_ascii())));
             format!("{}/{db}{words}", route.at)

@@ -8,22 +8,22 @@ use std::time::{Duration, Instant};
 
 use quorate_api::OwnedArgs;
 use quorate_api::limits::{DATABASES, KEY_BYTES_MAX};
-use quorate_client::halt::{Halt, Outcome};
+use quorate_client::halt::{Outcome, StepError};
 use quorate_client::progress::Unit;
 use quorate_client::redis::connection::Endpoint;
 
-use super::blocks::Blocks;
+use super::blocks::BlockBuilder;
 use super::board::{ImportState, Shard, locked};
 use super::compare::Comparison;
-use super::dumps::Dumps;
-use super::events::Events;
+use super::dumps::DumpFetcher;
+use super::events::KeyEventTracker;
 use super::options::Options;
 use super::pause::{self, Pause};
-use super::record::{Position, Record};
+use super::record::{Position, ProgressRecord};
 use super::servers::Servers;
 use super::sink::Sink as _;
 use super::source::Source;
-use super::survey::Survey;
+use super::survey::SourceStats;
 use super::target::Target;
 use super::verifier::Verifier;
 
@@ -32,33 +32,33 @@ use super::verifier::Verifier;
 const REST_MIN: Duration = Duration::from_millis(50);
 const REST_MAX: Duration = Duration::from_secs(10);
 
-pub(crate) struct Scan<'a> {
+pub(crate) struct ScanSource<'a> {
     options: &'a Options,
-    board: &'a Arc<ImportState>,
+    import_state: &'a Arc<ImportState>,
     addr: String,
     servers: Servers,
     shards: Vec<Arc<Shard>>,
     /// One keyspace event subscription per source shard. Empty unless `--follow` is set.
-    events: Vec<Arc<Events>>,
+    events: Vec<Arc<KeyEventTracker>>,
     is_pausing: AtomicBool,
     is_cut_over: AtomicBool,
 }
 
-impl<'a> Scan<'a> {
+impl<'a> ScanSource<'a> {
     pub(crate) fn open(
         server: &Endpoint,
         options: &'a Options,
-        board: &'a Arc<ImportState>,
+        import_state: &'a Arc<ImportState>,
     ) -> Outcome<Self> {
         let servers = Servers::discover(server)?;
         let shards = servers.shards.iter().map(|(name, _)| Shard::new(name)).collect();
         let (addr, (events, is_pausing, is_cut_over)) = (server.addr.clone(), Default::default());
-        Ok(Self { options, board, addr, servers, shards, events, is_pausing, is_cut_over })
+        Ok(Self { options, import_state, addr, servers, shards, events, is_pausing, is_cut_over })
     }
 }
 
 /// Removes a key that the source no longer has.
-pub(crate) fn delete(blocks: &mut Blocks, db: u64, key: &[u8]) -> Outcome<()> {
+pub(crate) fn delete(blocks: &mut BlockBuilder, db: u64, key: &[u8]) -> Outcome<()> {
     match db < DATABASES.into() && key.len() <= KEY_BYTES_MAX {
         true => blocks.command(db, OwnedArgs::new([b"DEL", key]).as_args()),
         false => Ok(()),
@@ -73,7 +73,7 @@ pub(crate) fn rest(started: Instant, is_pausing: impl Fn() -> bool) {
     pause::until(|| is_pausing() || Instant::now() >= rested);
 }
 
-impl Source for Scan<'_> {
+impl Source for ScanSource<'_> {
     fn identity(&self) -> String {
         let how = if self.options.follows { "that is followed" } else { "that is read once" };
         format!("a scan of {}{} {how}", self.addr, self.servers.layout())
@@ -87,20 +87,20 @@ impl Source for Scan<'_> {
         Some(&self.servers)
     }
 
-    fn prepare(&mut self, record: &Record, survey: &mut Survey) -> Outcome<()> {
+    fn prepare(&mut self, record: &ProgressRecord, source_stats: &mut SourceStats) -> Outcome<()> {
         self.servers.check_slots()?;
         if self.options.follows && !record.shards.is_empty() {
-            return Err(Halt::Spoiled(
+            return Err(StepError::Spoiled(
                 "the source's keyspace events since the interruption are lost".to_owned(),
             ));
         }
         let what = if self.options.checks { "checked" } else { "copied" };
-        self.board.begin(what, Unit::Keys, 0);
+        self.import_state.begin(what, Unit::Keys, 0);
         for (server, shard) in self.servers.firsts().zip(&self.shards) {
             // A SCAN cursor is valid only for the server process that issued it.
             let id = server.connect()?.info("server")?.get("run_id").unwrap_or("").to_owned();
             if record.shards.get(&shard.name).is_some_and(|(known, _)| *known != id) {
-                return Err(Halt::Spoiled(format!(
+                return Err(StepError::Spoiled(format!(
                     "{} has restarted, so the saved SCAN cursor is invalid",
                     server.addr
                 )));
@@ -108,26 +108,33 @@ impl Source for Scan<'_> {
             *locked(&shard.id) = id;
             // Order matters: subscribe first, so that the scan or an event covers every change.
             if self.options.follows {
-                self.events.push(Events::subscribe(server, shard, self.board, &mut survey.notes)?);
+                self.events.push(KeyEventTracker::subscribe(
+                    server,
+                    shard,
+                    self.import_state,
+                    &mut source_stats.notes,
+                )?);
             }
-            let mut dumps = Dumps::open(server, &self.options.selection)?;
+            let mut dumps = DumpFetcher::open(server, &self.options.selection)?;
             let databases = dumps.databases()?;
-            self.board.total.fetch_add(databases.values().flatten().sum(), SeqCst);
-            if !dumps.libraries(survey)? {
-                survey.notes.push(format!(
+            self.import_state.total.fetch_add(databases.values().flatten().sum(), SeqCst);
+            if !dumps.libraries(source_stats)? {
+                source_stats.notes.push(format!(
                     "{} rejected FUNCTION LIST, so no functions are copied",
                     server.addr
                 ));
             }
             if databases.len() == 1 && databases.get(&0) == Some(&None) {
-                survey.notes.push(format!("{} allows access only to database 0", server.addr));
+                source_stats
+                    .notes
+                    .push(format!("{} allows access only to database 0", server.addr));
             }
             if self.options.checks {
-                dumps.scan([0, 0], self.board, survey)?;
+                dumps.scan([0, 0], self.import_state, source_stats)?;
             }
         }
         if self.options.follows && !self.options.checks {
-            *locked(&self.board.followed) = (self.shards.clone(), "events");
+            *locked(&self.import_state.followed) = (self.shards.clone(), "events");
         }
         Ok(())
     }
@@ -138,13 +145,13 @@ impl Source for Scan<'_> {
         false
     }
 
-    fn copy(&self, at: usize, from: Position, blocks: &mut Blocks) -> Outcome<()> {
+    fn copy(&self, at: usize, from: Position, blocks: &mut BlockBuilder) -> Outcome<()> {
         let (server, shard) =
-            self.servers.firsts().zip(&self.shards).nth(at).ok_or(Halt::Elsewhere)?;
-        let mut dumps = Dumps::open(server, &self.options.selection)?;
+            self.servers.firsts().zip(&self.shards).nth(at).ok_or(StepError::Elsewhere)?;
+        let mut dumps = DumpFetcher::open(server, &self.options.selection)?;
         dumps.events = self.events.get(at).map(Arc::as_ref);
         let from = if let Position::Scan { db, cursor } = from { [db, cursor] } else { [0, 0] };
-        dumps.scan(from, self.board, blocks)?;
+        dumps.scan(from, self.import_state, blocks)?;
         while let Some(events) = self.events.get(at).filter(|_| !self.is_cut_over.load(SeqCst)) {
             let (started, (keys, count)) = (Instant::now(), events.take(shard));
             dumps.fetch_all(keys, blocks, delete)?;
@@ -161,7 +168,7 @@ impl Source for Scan<'_> {
         self.is_pausing.store(true, SeqCst);
         let mut pauses = Vec::new();
         for server in self.servers.firsts() {
-            let pause = Pause::begin(self.board, std::slice::from_ref(server))?;
+            let pause = Pause::begin(self.import_state, std::slice::from_ref(server))?;
             // A replica publishes the event for a write only after it has received the write.
             if pause.primary.addr != server.addr {
                 pause.await_replica(server)?;
@@ -173,20 +180,21 @@ impl Source for Scan<'_> {
             let pongs = events.pongs.load(SeqCst);
             pause::until(|| events.pongs.load(SeqCst) >= pongs + 2);
         }
-        pauses.iter_mut().try_for_each(|pause| pause.extend(self.board))?;
+        pauses.iter_mut().try_for_each(|pause| pause.extend(self.import_state))?;
         // Order matters: the set of streams is complete only after catching up.
         pause::catch_up(&self.shards);
         self.events.iter().zip(&self.shards).for_each(|(it, shard)| it.change_streams(shard));
         pause::catch_up(&self.shards);
         self.is_cut_over.store(true, SeqCst);
-        locked(&self.board.followed).0.clear();
-        Ok(pause::notes(self.board, pauses))
+        locked(&self.import_state.followed).0.clear();
+        Ok(pause::notes(self.import_state, pauses))
     }
 
-    fn compare(&self, _: &Survey, comparison: &mut Comparison) -> Outcome<()> {
+    fn compare(&self, _: &SourceStats, comparison: &mut Comparison) -> Outcome<()> {
         self.servers.check_slots()?;
         let servers: Vec<_> = self.servers.firsts().cloned().collect();
-        Verifier::open((self, &servers), self.options, self.board)?.compare_all(comparison)?;
+        Verifier::open((self, &servers), self.options, self.import_state)?
+            .compare_all(comparison)?;
         comparison.hint = match self.options.follows {
             true => "FLUSHDB, FLUSHALL and SWAPDB cause no keyspace notification.",
             false => "If clients are writing to the source, stop them or pass --follow.",

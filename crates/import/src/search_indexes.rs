@@ -48,7 +48,7 @@ fn failure_note(why: &str) -> String {
 mod tests {
     use super::*;
     use crate::sink::Sink as _;
-    use crate::survey::Survey;
+    use crate::survey::SourceStats;
 
     #[test]
     fn index_names_are_escaped_and_limited_in_length_and_number() {
@@ -77,10 +77,10 @@ mod tests {
     fn a_snapshot_warns_about_indexes_unless_they_are_already_listed() {
         let listed = note(&Value::Array(vec![Value::Simple("orders".into())]));
         for (earlier, expected) in [(listed, "orders"), (None, "FT._LIST")] {
-            let mut survey = Survey::default();
-            survey.notes.extend(earlier);
-            survey.module("ft_index0".to_owned());
-            let notes = survey.notes;
+            let mut source_stats = SourceStats::default();
+            source_stats.notes.extend(earlier);
+            source_stats.module("ft_index0".to_owned());
+            let notes = source_stats.notes;
             assert!(matches!(notes.as_slice(), [only] if only.contains(expected)), "{notes:?}");
         }
     }

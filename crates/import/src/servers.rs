@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use quorate::address::Address;
-use quorate_client::halt::{Halt, Outcome};
+use quorate_client::halt::{Outcome, StepError};
 use quorate_client::redis::connection::{Connection, Endpoint, Info, items, text};
 use quorate_resp::Value;
 
@@ -26,7 +26,7 @@ impl Servers {
         let server = connection.info("server")?;
         let mode = server.get("redis_mode").or(server.get("server_mode"));
         if mode == Some("sentinel") {
-            return Err(Halt::Failed(format!(
+            return Err(StepError::Failed(format!(
                 "{} is a sentinel; specify the primary or one of the replicas that it monitors",
                 given.addr
             )));
@@ -72,13 +72,13 @@ impl Servers {
             if nodes.lines().any(|line| line.contains("myself") && line.contains(" [")) {
                 let why =
                     "slots are being migrated; retry the import after the migration has finished";
-                return Err(Halt::Failed(why.to_owned()).within(&primary.addr));
+                return Err(StepError::Failed(why.to_owned()).within(&primary.addr));
             }
         }
         if let Some(primary) = primaries.first().filter(|_| self.is_cluster)
             && Self::discover(primary)?.layout() != self.layout()
         {
-            return Err(Halt::Spoiled("slots of the source have moved".to_owned()));
+            return Err(StepError::Spoiled("slots of the source have moved".to_owned()));
         }
         Ok(())
     }
@@ -87,7 +87,7 @@ impl Servers {
 /// The shards in a reply of CLUSTER SLOTS. Each is named after its slots, because its servers may
 /// change their roles.
 fn shards(given: &Endpoint, slots: &Value) -> Outcome<Vec<(String, Vec<Endpoint>)>> {
-    let own_host = Address::parse(&given.addr).map_err(Halt::Failed)?.host;
+    let own_host = Address::parse(&given.addr).map_err(StepError::Failed)?.host;
     let addr = |node: &Value| {
         let host = text(items(node).first()?).filter(|host| !host.is_empty());
         let port = text(items(node).get(1)?)?.parse().ok()?;
@@ -104,7 +104,7 @@ fn shards(given: &Endpoint, slots: &Value) -> Outcome<Vec<(String, Vec<Endpoint>
     shards.iter_mut().for_each(|(ranges, _)| ranges.sort_unstable());
     shards.sort();
     if shards.is_empty() {
-        return Err(Halt::Failed(format!(
+        return Err(StepError::Failed(format!(
             "{} belongs to a Redis Cluster that has no assigned slots",
             given.addr
         )));
@@ -146,7 +146,7 @@ pub(crate) fn has_sentinels(server: &mut Connection) -> Outcome<Option<bool>> {
 
 /// Returns the primary of a shard and a connection to it. Tries each of the shard's `servers`.
 pub(crate) fn primary_of_any(servers: &[Endpoint]) -> Outcome<(Endpoint, Connection)> {
-    let mut found = Err(Halt::Elsewhere);
+    let mut found = Err(StepError::Elsewhere);
     for server in servers {
         found = found.or_else(|_| primary_of(server));
     }
@@ -163,7 +163,7 @@ fn primary_of(server: &Endpoint) -> Outcome<(Endpoint, Connection)> {
         };
         server = server.at(&primary);
     }
-    Err(Halt::Failed(format!(
+    Err(StepError::Failed(format!(
         "can't find the primary of {}: the chain of replicas is too long or circular",
         server.addr
     )))

@@ -6,26 +6,26 @@ use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::SeqCst;
 
 use quorate_api::limits::{DATABASES, KEY_BYTES_MAX};
-use quorate_client::halt::{Halt, Outcome, key_name};
+use quorate_client::halt::{Outcome, StepError, key_name};
 use quorate_rdb::{Cause, Dump, Item, Key, Kind, Piece, Reader};
 
-use super::mapping::{Mapping, Selection};
+use super::mapping::{KeyFilter, Mapping};
 use super::record::Position;
 
 /// Returns the next piece of one value on each call, and `None` after the last piece.
-pub(crate) type Pieces<'a> = &'a mut dyn FnMut() -> Outcome<Option<Piece>>;
+pub(crate) type NextPieceFn<'a> = &'a mut dyn FnMut() -> Outcome<Option<Piece>>;
 
 /// Receives a source's contents, with keys already mapped to the cluster's databases and names.
 pub(crate) trait Sink {
     /// Receives a key, which replaces any key of the same name.
-    fn key(&mut self, key: &Key, pieces: Pieces<'_>) -> Outcome<()>;
+    fn key(&mut self, key: &Key, pieces: NextPieceFn<'_>) -> Outcome<()>;
 
     /// Receives the code of a function library.
     fn library(&mut self, code: Vec<u8>) -> Outcome<()>;
 
     /// Handles data that can't be imported. By default, the import fails.
     fn unfit(&mut self, why: String) -> Outcome<()> {
-        Err(Halt::Failed(format!("{why}; {WAY_OUT}")))
+        Err(StepError::Failed(format!("{why}; {WAY_OUT}")))
     }
 
     /// Reports that a module's auxiliary data, which belongs to no key, was skipped.
@@ -43,12 +43,12 @@ pub(crate) trait Sink {
 pub(crate) const WAY_OUT: &str = "change or delete that at the source, or name its key with --skip";
 
 /// True if the message of `halt` ends an import with the advice [`WAY_OUT`].
-pub(crate) fn advises_skip(halt: &Halt) -> bool {
+pub(crate) fn advises_skip(halt: &StepError) -> bool {
     halt.to_string().contains(WAY_OUT)
 }
 
 /// Maps the source's `key` to its database and name in the cluster, and passes it to `sink`.
-fn give(sink: &mut dyn Sink, mapping: &Mapping, key: &Key, pieces: Pieces<'_>) -> Outcome<()> {
+fn give(sink: &mut dyn Sink, mapping: &Mapping, key: &Key, pieces: NextPieceFn<'_>) -> Outcome<()> {
     let named = |key: &Key| key_name(key.db, &key.name);
     let Some(db) = mapping.database(key.db) else { return Ok(()) };
     let mapped = (!mapping.is_whole()).then(|| Key { db, name: mapping.name(&key.name), ..*key });
@@ -66,7 +66,7 @@ fn give(sink: &mut dyn Sink, mapping: &Mapping, key: &Key, pieces: Pieces<'_>) -
     }
     match sink.key(mapped, pieces) {
         // The advice to use --skip needs the key's name at the source.
-        Err(Halt::Unfit(why)) => sink.unfit(match why.strip_prefix(&named(mapped)) {
+        Err(StepError::Unfit(why)) => sink.unfit(match why.strip_prefix(&named(mapped)) {
             Some(cause) if !why.starts_with(&named(key)) => named(key) + cause,
             _ => why,
         }),
@@ -75,7 +75,7 @@ fn give(sink: &mut dyn Sink, mapping: &Mapping, key: &Key, pieces: Pieces<'_>) -
 }
 
 /// True if `sink` needs more keys of the source's `db`.
-pub(crate) fn wants(sink: &dyn Sink, selection: &Selection, db: u64) -> bool {
+pub(crate) fn wants(sink: &dyn Sink, selection: &KeyFilter, db: u64) -> bool {
     selection.mapping.database(db).is_some_and(|db| sink.wants(db))
 }
 
@@ -85,12 +85,12 @@ pub(crate) fn wants(sink: &dyn Sink, selection: &Selection, db: u64) -> bool {
 pub(crate) fn snapshot(
     input: impl BufRead,
     [base, done]: [u64; 2],
-    selection: &Selection,
+    selection: &KeyFilter,
     sink: &mut dyn Sink,
 ) -> Outcome<u64> {
     let halt = |error: quorate_rdb::Error| match error.is_passable() {
-        true => Halt::Unfit(error.to_string()),
-        false => Halt::Failed(error.to_string()),
+        true => StepError::Unfit(error.to_string()),
+        false => StepError::Failed(error.to_string()),
     };
     let (mut reader, mut db) = (Reader::new(input).map_err(halt)?, 0);
     // Record the snapshot in the first block, so that a different one is never copied over it.
@@ -134,7 +134,7 @@ pub(crate) fn dump(
     (db, name): (u64, &[u8]),
     deadline_ms: Option<u64>,
     payload: &[u8],
-    selection: &Selection,
+    selection: &KeyFilter,
     sink: &mut dyn Sink,
 ) -> Outcome<Option<Kind>> {
     let why = |cause: &Cause| format!("{}: {cause}", key_name(db, name));
@@ -144,7 +144,7 @@ pub(crate) fn dump(
     };
     let key = Key { db, name: name.to_vec(), deadline_ms, kind: dump.kind() };
     give(sink, &selection.mapping, &key, &mut || {
-        dump.next_piece().map_err(|error| Halt::Unfit(why(&error.cause)))
+        dump.next_piece().map_err(|error| StepError::Unfit(why(&error.cause)))
     })?;
     Ok(Some(key.kind))
 }

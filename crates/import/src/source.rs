@@ -4,12 +4,12 @@ use std::sync::Arc;
 
 use quorate_client::halt::Outcome;
 
-use super::blocks::Blocks;
+use super::blocks::BlockBuilder;
 use super::board::Shard;
 use super::compare::Comparison;
-use super::record::{Position, Record};
+use super::record::{Position, ProgressRecord};
 use super::servers::Servers;
-use super::survey::Survey;
+use super::survey::SourceStats;
 use super::target::Target;
 
 /// A source of data to import. The methods are called in the order of their declaration.
@@ -24,8 +24,9 @@ pub(crate) trait Source: Sync {
         None
     }
 
-    /// Prepares to continue from `record`, and adds what is known before the copy to `survey`.
-    fn prepare(&mut self, record: &Record, survey: &mut Survey) -> Outcome<()>;
+    /// Prepares to continue from `record`, and adds what is known before the copy to
+    /// `source_stats`.
+    fn prepare(&mut self, record: &ProgressRecord, source_stats: &mut SourceStats) -> Outcome<()>;
 
     /// True if the cluster must suspend expiry because commands are replayed. A command may depend
     /// on a key whose expiry time passes before the command arrives.
@@ -37,7 +38,7 @@ pub(crate) trait Source: Sync {
     }
 
     /// Copies the shard at `at`. If it is followed, this returns only after [`Source::cut_over`].
-    fn copy(&self, at: usize, from: Position, blocks: &mut Blocks) -> Outcome<()>;
+    fn copy(&self, at: usize, from: Position, blocks: &mut BlockBuilder) -> Outcome<()>;
 
     /// Pauses the source's writes, and waits until the cluster has them all. Returns what the user
     /// must know about the pause. To shorten the pause, it may compare keys with `target` first.
@@ -46,5 +47,5 @@ pub(crate) trait Source: Sync {
     }
 
     /// Passes the data that the cluster should now contain to `comparison`.
-    fn compare(&self, survey: &Survey, comparison: &mut Comparison) -> Outcome<()>;
+    fn compare(&self, source_stats: &SourceStats, comparison: &mut Comparison) -> Outcome<()>;
 }

@@ -25,8 +25,8 @@ const SEGMENT_BYTES: u64 = 64 * 1024 * 1024;
 const SEGMENT: &str = "commands-";
 
 /// Removes the spool of this import.
-pub(crate) fn remove(board: &ImportState) {
-    locked(&board.spool).iter().for_each(|dir| remove_dir(dir));
+pub(crate) fn remove(import_state: &ImportState) {
+    locked(&import_state.spool).iter().for_each(|dir| remove_dir(dir));
 }
 
 pub(crate) fn remove_dir(dir: &Path) {
@@ -157,7 +157,7 @@ impl Spool {
     }
 }
 
-pub(crate) fn unwritable(path: &Path, error: &io::Error) -> quorate_client::halt::Halt {
+pub(crate) fn unwritable(path: &Path, error: &io::Error) -> quorate_client::halt::StepError {
     failed(path, format!("{error}; use --spool-dir to choose another directory"))
 }
 

@@ -6,16 +6,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use quorate_api::Args;
 use quorate_api::functions::Library;
 use quorate_api::limits::LIBRARIES_BYTES_MAX;
-use quorate_client::halt::{Halt, Outcome, key_name};
+use quorate_client::halt::{Outcome, StepError, key_name};
 use quorate_client::redis::connection::{field, items};
 use quorate_rdb::{CommandBuilder, Key, Kind, Piece, Quoted, libraries};
 use quorate_resp::Value;
 use quorate_script::portable;
 
 use super::commands::{self, CommandAction, is};
-use super::mapping::Selection;
+use super::mapping::KeyFilter;
 use super::search_indexes::{self, NOT_COPIED};
-use super::sink::{Pieces, Sink};
+use super::sink::{NextPieceFn, Sink};
 
 /// How many problems are listed.
 const LISTED_MAX: usize = 50;
@@ -54,15 +54,15 @@ impl Findings {
 
 /// The keys of one database.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Count {
+pub(crate) struct KeyCount {
     pub(crate) keys: u64,
     /// The number of keys that have an expiry time, or a field with an expiry time.
     pub(crate) expiring: u64,
 }
 
 #[derive(Debug, Default)]
-pub(crate) struct Survey {
-    pub(crate) databases: BTreeMap<u64, Count>,
+pub(crate) struct SourceStats {
+    pub(crate) databases: BTreeMap<u64, KeyCount>,
     pub(crate) kinds: BTreeMap<&'static str, u64>,
     /// The function libraries, keyed by name because every source shard has a copy.
     pub(crate) libraries: BTreeMap<Vec<u8>, Library>,
@@ -76,14 +76,14 @@ pub(crate) struct Survey {
     pub(crate) has_producers: bool,
 }
 
-impl Survey {
+impl SourceStats {
     /// Counts a command of an append-only file, and checks any value or library code that it
     /// carries.
     pub(crate) fn command(
         &mut self,
         (db, args): (u64, Args<'_>),
         meaning: &CommandAction,
-        selection: &Selection,
+        selection: &KeyFilter,
     ) -> Outcome<()> {
         self.commands += 1;
         // Use a separate survey, because later commands may remove what this command adds.
@@ -114,7 +114,7 @@ impl Survey {
 
     /// Checks for conflicts with the cluster's libraries, given its reply to FUNCTION LIST
     /// WITHCODE.
-    pub(crate) fn own_libraries(&mut self, listed: &Value, selection: &Selection) {
+    pub(crate) fn own_libraries(&mut self, listed: &Value, selection: &KeyFilter) {
         // Libraries are global, so a mapping can't separate the libraries of two applications.
         let replaces = selection.merges || selection.mapping.is_whole();
         let name = |of: &Value, name| match field(of, name) {
@@ -149,14 +149,15 @@ impl Survey {
     }
 }
 
-impl Sink for Survey {
-    fn key(&mut self, key: &Key, pieces: Pieces<'_>) -> Outcome<()> {
+impl Sink for SourceStats {
+    fn key(&mut self, key: &Key, pieces: NextPieceFn<'_>) -> Outcome<()> {
         let mut expires = key.deadline_ms.is_some();
         let mut bytes = KEY_BYTES + u64::from(expires) * DEADLINE_BYTES + key.name.len() as u64;
         while let Some(piece) = pieces()? {
             let (size, elements) = (piece.bytes(), piece.elements());
             if size > HARMLESS_BYTES || elements > HARMLESS_ELEMENTS {
-                let unfit = |why| Halt::Unfit(format!("{}: {why}", key_name(key.db, &key.name)));
+                let unfit =
+                    |why| StepError::Unfit(format!("{}: {why}", key_name(key.db, &key.name)));
                 CommandBuilder::new(&key.name, None).command(&piece).map_err(unfit)?;
             }
             bytes += (size + elements * element_bytes(key.kind, elements)) as u64;

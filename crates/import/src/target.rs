@@ -7,7 +7,7 @@ use std::sync::Arc;
 use quorate::address::Address;
 use quorate_api::limits::DATABASES;
 use quorate_api::prefix::Prefix;
-use quorate_client::halt::{Halt, Outcome};
+use quorate_client::halt::{Outcome, StepError};
 use quorate_client::redis::Cluster;
 use quorate_client::redis::connection::{
     Connection, Endpoint, Info, encoded, items, put_command, text,
@@ -17,7 +17,7 @@ use quorate_resp::Value;
 use super::board::Retries;
 use super::dumps;
 use super::mapping::Mapping;
-use super::record::Record;
+use super::record::ProgressRecord;
 use super::routes::{Route, Routes};
 
 /// The COUNT for a SCAN of the cluster. A page of maximum-length keys still fits in one command.
@@ -29,7 +29,7 @@ pub(crate) struct Status {
     /// The import's last step, or 0 if there is no import.
     pub(crate) step: u64,
     /// The progress record, or `None` if there is no import or another program wrote the record.
-    pub(crate) record: Option<Record>,
+    pub(crate) record: Option<ProgressRecord>,
     pub(crate) holds_expiry: bool,
 }
 
@@ -39,7 +39,7 @@ pub(crate) struct Target(Cluster, Arc<Routes>);
 fn greet(connection: &mut Connection) -> Outcome<Vec<String>> {
     // The node's default consistency level may allow stale reads.
     if let Value::Error(why) = connection.call(&["CLIENT", "CONSISTENCY", "LINEARIZABLE"])? {
-        return Err(Halt::Failed(format!(
+        return Err(StepError::Failed(format!(
             "{} rejected CLIENT CONSISTENCY, so it may not be a Quorate node: {why}",
             connection.addr
         )));
@@ -70,7 +70,7 @@ impl Target {
     pub(crate) fn open(way_in: &Endpoint, addrs: &[String]) -> Outcome<Self> {
         let mut cluster = Cluster::greeted(way_in.clone(), addrs.to_vec(), greet);
         if let Err(why) = cluster.on_any(|_| true, |_| Ok(())) {
-            return Err(Halt::Failed(format!(
+            return Err(StepError::Failed(format!(
                 "{why}; specify the nodes of the destination cluster with --addr"
             )));
         }
@@ -156,7 +156,9 @@ impl Target {
             let mut size = match self.read(&commands, 2)?.pop() {
                 Some(Value::Int(keys)) => keys.unsigned_abs(),
                 other => {
-                    return Err(Halt::Failed(format!("unexpected reply to DBSIZE: {other:?}")));
+                    return Err(StepError::Failed(format!(
+                        "unexpected reply to DBSIZE: {other:?}"
+                    )));
                 }
             };
             let except = except.filter(|it| it.source_database(db).is_some());
@@ -226,7 +228,7 @@ impl Target {
         &mut self,
         route: &Route,
         [previous, step]: [u64; 2],
-        record: &Record,
+        record: &ProgressRecord,
         holds_expiry: bool,
         commands: &[&[&[u8]]],
     ) -> Outcome<()> {
@@ -269,13 +271,13 @@ fn accepted(connection: &Connection, reply: &Value) -> Outcome<()> {
 }
 
 /// Converts an error reply of the cluster to a failure, and adds advice if memory is exhausted.
-pub(crate) fn refusal(mut why: String) -> Halt {
+pub(crate) fn refusal(mut why: String) -> StepError {
     if why.contains("OOM") {
         why.truncate(why.trim_end_matches('.').len());
         why += ". Raise the limit that was reached: `quorate config set max-memory SIZE` for the \
                 nodes, or `quorate quota set` for a namespace";
     }
-    Halt::Failed(why)
+    StepError::Failed(why)
 }
 
 /// Precedes the error message of an import that failed because of a split.
@@ -284,14 +286,18 @@ pub(crate) const SPLIT_MEANWHILE: &str = "the cluster has split a shard during t
 /// Ends the import in the cluster.
 pub(crate) const END: &[&[u8]] = &[b"IMPORT", b"END"];
 
-pub(crate) fn displaced() -> Halt {
-    Halt::Failed(
+pub(crate) fn displaced() -> StepError {
+    StepError::Failed(
         "another import is writing to this cluster, or IMPORT END has ended this import".into(),
     )
 }
 
 /// The beginning of the block for `step`, which runs only after `previous`.
-pub(crate) fn head([previous, step]: [u64; 2], record: &Record, holds_expiry: bool) -> Vec<u8> {
+pub(crate) fn head(
+    [previous, step]: [u64; 2],
+    record: &ProgressRecord,
+    holds_expiry: bool,
+) -> Vec<u8> {
     let words = ["IMPORT", "STEP", &previous.to_string(), &step.to_string(), &record.encode()];
     let words: Vec<_> = words.into_iter().chain(holds_expiry.then_some("HOLD")).collect();
     let mut head = encoded(&["MULTI"]);
@@ -312,7 +318,7 @@ pub(crate) fn status(connection: &mut Connection, route: &Route) -> Outcome<Stat
     let why = match (&reply, items(&reply)) {
         (Value::Nil, _) => return Ok(Status::default()),
         (_, [Value::Int(step), Value::Bulk(record), Value::Int(holds)]) => {
-            let (step, record) = (step.unsigned_abs(), Record::decode(record));
+            let (step, record) = (step.unsigned_abs(), ProgressRecord::decode(record));
             return Ok(Status { step, record, holds_expiry: *holds == 1 });
         }
         (Value::Error(why), _) if why.contains("unknown command") => {
@@ -321,7 +327,7 @@ pub(crate) fn status(connection: &mut Connection, route: &Route) -> Outcome<Stat
         (Value::Error(why), _) => why.clone(),
         (other, _) => format!("unexpected reply to IMPORT STATUS: {other:?}"),
     };
-    Err(Halt::Failed(why).within(&connection.addr))
+    Err(StepError::Failed(why).within(&connection.addr))
 }
 
 /// Formats the host and port at the start of `words` as an address.

@@ -8,11 +8,11 @@
 //! imported whole, and is skipped if neither is imported.
 
 use quorate_api::{Args, OwnedArgs, command};
-use quorate_client::halt::{Halt, Outcome};
+use quorate_client::halt::{Outcome, StepError};
 use quorate_rdb::Quoted;
 
 use super::commands::{self, CommandAction, is, is_beyond, number};
-use super::mapping::{Mapping, Selection};
+use super::mapping::{KeyFilter, Mapping};
 
 /// The commands that accept any number of keys, and treat each key independently.
 pub(crate) const LISTS_OF_KEYS: [&str; 6] =
@@ -63,7 +63,7 @@ fn of_indexes(args: Args<'_>) -> Outcome<Option<CommandAction>> {
 }
 
 /// Translates the command `args`, which ran in the source's `db`.
-pub(crate) fn of(db: u64, args: Args<'_>, selection: &Selection) -> Outcome<CommandAction> {
+pub(crate) fn of(db: u64, args: Args<'_>, selection: &KeyFilter) -> Outcome<CommandAction> {
     if let Some(meaning) = of_databases(db, args, selection)? {
         return Ok(meaning);
     }
@@ -72,7 +72,7 @@ pub(crate) fn of(db: u64, args: Args<'_>, selection: &Selection) -> Outcome<Comm
         return Ok(CommandAction::Same);
     }
     let is_any = |names: &[&str]| names.iter().any(|name| is(args.at(0), name));
-    let unfit = |why: &str| Halt::Unfit(format!("{}: {why}", commands::describe(db, args)));
+    let unfit = |why: &str| StepError::Unfit(format!("{}: {why}", commands::describe(db, args)));
     let flushes = is(args.at(1), "FLUSH") || is(args.at(1), "RESTORE") && is(args.at(3), "FLUSH");
     if !mapping.is_whole() && is_any(&["FUNCTION"]) && flushes {
         return Err(unfollowable(args, "it would remove all libraries of the cluster"));
@@ -107,9 +107,9 @@ pub(crate) fn of(db: u64, args: Args<'_>, selection: &Selection) -> Outcome<Comm
 }
 
 /// Returns the failure for a command that can't be followed with any combination of flags.
-pub(crate) fn unfollowable(args: Args<'_>, why: &str) -> Halt {
+pub(crate) fn unfollowable(args: Args<'_>, why: &str) -> StepError {
     let name = args.at(0).to_ascii_uppercase();
-    Halt::Spoiled(format!("the source's {} command can't be followed: {why}", Quoted(&name)))
+    StepError::Spoiled(format!("the source's {} command can't be followed: {why}", Quoted(&name)))
 }
 
 /// The same as [`of`] for FLUSHALL, FLUSHDB, SWAPDB and the commands on search indexes, which name
@@ -117,7 +117,7 @@ pub(crate) fn unfollowable(args: Args<'_>, why: &str) -> Halt {
 pub(crate) fn of_databases(
     db: u64,
     args: Args<'_>,
-    selection: &Selection,
+    selection: &KeyFilter,
 ) -> Outcome<Option<CommandAction>> {
     let (name, mapping) = (args.at(0), &selection.mapping);
     // Keys in a database that Quorate does not have were never copied.
@@ -157,7 +157,7 @@ pub(crate) fn of_databases(
 
 /// Reduces a command to its effect on the selected keys, if that effect is independent of the
 /// excluded keys. This relies on the source replicating only commands that succeeded.
-fn part_of(db: u64, args: Args<'_>, selection: &Selection) -> Option<OwnedArgs> {
+fn part_of(db: u64, args: Args<'_>, selection: &KeyFilter) -> Option<OwnedArgs> {
     let is_any = |names: &[&str]| names.iter().any(|name| is(args.at(0), name));
     let is_left_out = |at: &usize| selection.leaves_out((db, args.at(*at)));
     if is_any(&["MOVE", "RENAME", "RENAMENX"]) && !is_left_out(&1) {
@@ -169,7 +169,7 @@ fn part_of(db: u64, args: Args<'_>, selection: &Selection) -> Option<OwnedArgs> 
 }
 
 /// In the sample of a cache, evicts the `written` keys, whose new values depend on an omitted key.
-fn eviction(db: u64, written: &[(u64, &[u8])], selection: &Selection) -> Option<OwnedArgs> {
+fn eviction(db: u64, written: &[(u64, &[u8])], selection: &KeyFilter) -> Option<OwnedArgs> {
     let is_in_db = !written.is_empty() && written.iter().all(|(other, _)| *other == db);
     let words = [b"DEL".as_slice()].into_iter().chain(written.iter().map(|(_, key)| *key));
     (selection.is_sample() && is_in_db).then(|| OwnedArgs::new(words))
@@ -227,7 +227,7 @@ mod tests {
     use super::*;
 
     fn translated(db: u64, line: &str, mapping: &Mapping) -> String {
-        let selection = Selection::new(mapping.clone(), vec!["tmp*".to_owned()], false);
+        let selection = KeyFilter::new(mapping.clone(), vec!["tmp*".to_owned()], false);
         match of(db, OwnedArgs::new(line.split(' ')).as_args(), &selection) {
             Ok(CommandAction::Instead(other)) => {
                 String::from_utf8(Vec::from_iter(other.as_args().iter_from(0)).join(&b' ')).unwrap()
@@ -247,7 +247,7 @@ mod tests {
 
     #[test]
     fn a_sample_evicts_a_key_whose_value_depends_on_an_omitted_key() {
-        let selection = Selection::sample(50);
+        let selection = KeyFilter::sample(50);
         let [kept, omitted] = [false, true].map(|is_omitted| {
             let mut names = (0..100).map(|number| format!("k{number}"));
             names.find(|name| selection.leaves_out((0, name.as_bytes())) == is_omitted).unwrap()

@@ -10,8 +10,8 @@ use quorate_api::limits::KEY_BYTES_MAX;
 
 use super::board::locked;
 use super::commands::{self, Command, Origin, is};
-use super::events::{Keys, Names};
-use super::mapping::Selection;
+use super::events::{KeyNames, Keys};
+use super::mapping::KeyFilter;
 
 /// The commands that can change keys without naming them.
 const UNTRACKABLE: [&str; 6] = ["FLUSHALL", "FLUSHDB", "SWAPDB", "EVAL", "EVALSHA", "FCALL"];
@@ -19,12 +19,12 @@ const UNTRACKABLE: [&str; 6] = ["FLUSHALL", "FLUSHDB", "SWAPDB", "EVAL", "EVALSH
 /// The keys, with the names and databases of the source. `None` stands for all keys, which is the
 /// initial state, and the result of an untrackable command or of too many names.
 #[derive(Debug, Default)]
-pub(crate) struct Unverified(Mutex<Option<Names>>);
+pub(crate) struct UnverifiedKeys(Mutex<Option<KeyNames>>);
 
-impl Unverified {
+impl UnverifiedKeys {
     /// Empties the set, and returns its keys, or `None` for all keys. The caller must compare them.
     pub(crate) fn take(&self) -> Option<Keys> {
-        locked(&self.0).replace(Names::default()).map(Names::into_keys)
+        locked(&self.0).replace(KeyNames::default()).map(KeyNames::into_keys)
     }
 
     /// Returns a copy of the keys, or `None` for all keys.
@@ -49,7 +49,7 @@ impl Unverified {
     }
 
     /// Adds the keys that a command in the source's `db` may have written.
-    pub(crate) fn note(&self, command: &Command<'_>, db: u64, selection: &Selection) {
+    pub(crate) fn note(&self, command: &Command<'_>, db: u64, selection: &KeyFilter) {
         let args = command.args;
         if self.count().is_none()
             || matches!(commands::apart_from_keys(args, Origin::Whole, selection), Ok(Some(_)))
@@ -74,18 +74,18 @@ mod tests {
     use quorate_client::redis::connection::encoded;
 
     use super::*;
-    use crate::commands::Commands;
+    use crate::commands::CommandReader;
 
-    fn note(unverified: &Unverified, line: &str) {
+    fn note(unverified: &UnverifiedKeys, line: &str) {
         let bytes = encoded(&Vec::from_iter(line.split(' ')));
-        let selection = Selection { skipped: vec!["tmp*".to_owned()], ..Selection::default() };
-        let mut commands = Commands::new(bytes.as_slice(), 0);
+        let selection = KeyFilter { skipped: vec!["tmp*".to_owned()], ..KeyFilter::default() };
+        let mut commands = CommandReader::new(bytes.as_slice(), 0);
         unverified.note(&commands.next().unwrap().unwrap(), 2, &selection);
     }
 
     #[test]
     fn the_set_contains_each_copied_key_that_a_command_may_have_written() {
-        let unverified = Unverified::default();
+        let unverified = UnverifiedKeys::default();
         note(&unverified, "SET before 1");
         assert_eq!(unverified.take(), None);
         for (line, expected) in [
@@ -105,7 +105,7 @@ mod tests {
 
     #[test]
     fn a_command_that_does_not_name_its_keys_requires_a_new_scan() {
-        let unverified = Unverified::default();
+        let unverified = UnverifiedKeys::default();
         assert_eq!(unverified.take(), None);
         for line in ["FLUSHALL", "flushdb ASYNC", "SWAPDB 0 1", "EVAL code 0"] {
             assert_eq!(unverified.count(), Some(0));

@@ -21,17 +21,17 @@ const COMMON_VERSION: [u64; 2] = [7, 2];
 
 /// The calls of each command on all servers, by names such as `get` and `acl|save`.
 #[derive(Debug, Default)]
-pub(crate) struct Usage(BTreeMap<String, u64>);
+pub(crate) struct CommandUsage(BTreeMap<String, u64>);
 
 /// A command that the source has executed, and that Quorate does not support.
 #[derive(Debug)]
-pub(crate) struct Unsupported {
+pub(crate) struct UnsupportedCommand {
     name: String,
     calls: u64,
     advice: Option<&'static str>,
 }
 
-impl Usage {
+impl CommandUsage {
     /// Adds one server's reply to INFO commandstats.
     pub(crate) fn add(&mut self, stats: &Info) {
         for (name, figures) in stats.fields() {
@@ -53,9 +53,9 @@ impl Usage {
         }
     }
 
-    pub(crate) fn unsupported(self) -> Vec<Unsupported> {
+    pub(crate) fn unsupported(self) -> Vec<UnsupportedCommand> {
         let used = self.0.into_iter().filter(|(name, calls)| *calls > 0 && !is_internal(name));
-        used.filter_map(|(name, calls)| Unsupported::of(name, calls)).collect()
+        used.filter_map(|(name, calls)| UnsupportedCommand::of(name, calls)).collect()
     }
 }
 
@@ -64,7 +64,7 @@ fn is_internal(name: &str) -> bool {
     name == "psync" || name.starts_with('_') || name.contains("._")
 }
 
-impl Unsupported {
+impl UnsupportedCommand {
     /// Returns `None` if Quorate supports the command.
     fn of(name: String, calls: u64) -> Option<Self> {
         let (container, sub) = name.split_once('|').unwrap_or((&name, ""));
@@ -99,7 +99,7 @@ impl Unsupported {
     }
 }
 
-impl fmt::Display for Unsupported {
+impl fmt::Display for UnsupportedCommand {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let words = self.name.split('|').map(|word| shown::plain(word.to_uppercase().as_bytes()));
         let name = Vec::from_iter(words).join(" ");
@@ -143,8 +143,8 @@ fn version(text: &str) -> Option<[u64; 2]> {
 mod tests {
     use super::*;
 
-    fn usage(servers: &[&[(&str, u64)]]) -> Usage {
-        let mut usage = Usage::default();
+    fn usage(servers: &[&[(&str, u64)]]) -> CommandUsage {
+        let mut usage = CommandUsage::default();
         for stats in servers {
             let line = |(name, calls): &(&str, u64)| {
                 format!("cmdstat_{name}:calls={calls},usec=7,rejected_calls=1,failed_calls=0\r\n")
@@ -154,7 +154,7 @@ mod tests {
         usage
     }
 
-    fn listed(usage: Usage) -> Vec<String> {
+    fn listed(usage: CommandUsage) -> Vec<String> {
         usage.unsupported().iter().map(ToString::to_string).collect()
     }
 

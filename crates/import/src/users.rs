@@ -9,16 +9,16 @@ use std::collections::BTreeMap;
 
 use quorate_api::acl::{DEFAULT_USER, User};
 use quorate_api::limits::USERS_MAX;
-use quorate_client::halt::{Halt, Outcome};
+use quorate_client::halt::{Outcome, StepError};
 use quorate_client::redis::connection::{Connection, items};
 use quorate_client::shown;
 use quorate_rdb::Quoted;
 use quorate_resp::Value;
 
 pub use self::file::acl_file_users;
-use self::rules::Translated;
+use self::rules::TranslatedUser;
 use super::options::{Options, SourceLocation, UserOptions};
-use super::survey::Survey;
+use super::survey::SourceStats;
 use super::target::Target;
 
 /// The ACL rules of each user, by user name.
@@ -51,7 +51,7 @@ fn listed(connection: &mut Connection) -> Outcome<RulesByUser> {
     };
     let lines = connection.demand(&["ACL", "LIST"])?;
     let strange =
-        || Halt::Failed(format!("{} sent an unexpected reply to ACL LIST", connection.addr));
+        || StepError::Failed(format!("{} sent an unexpected reply to ACL LIST", connection.addr));
     items(&lines).iter().map(user).collect::<Option<_>>().ok_or_else(strange)
 }
 
@@ -60,7 +60,7 @@ fn of_source(source: &SourceLocation, notes: &mut Vec<String>) -> Outcome<RulesB
         SourceLocation::Files(path) => file::read(path, notes),
         SourceLocation::Server(server) => {
             listed(&mut server.connect()?).map_err(|halt| match halt {
-                Halt::Failed(why) => Halt::Failed(format!(
+                StepError::Failed(why) => StepError::Failed(format!(
                     "{why}; log in as a user with the +acl|list permission, or import the server's \
                  ACL file: `quorate import users.acl --users`"
                 )),
@@ -82,18 +82,18 @@ fn own_names(options: &Options, target: &mut Target) -> Outcome<Vec<Vec<u8>>> {
 
 impl Users {
     /// Compares the users of the source and the cluster. Adds users that can't be copied to
-    /// `survey`.
+    /// `source_stats`.
     pub(crate) fn plan(
         (options, chosen): (&Options, &UserOptions),
         target: &mut Target,
-        survey: &mut Survey,
+        source_stats: &mut SourceStats,
     ) -> Outcome<Self> {
-        let mut wanted = of_source(&options.source, &mut survey.notes)?;
+        let mut wanted = of_source(&options.source, &mut source_stats.notes)?;
         let (existing, own) = (target.retry(listed)?, own_names(options, target)?);
         for name in &chosen.skipped {
             if wanted.remove(name.as_bytes()).is_none() {
                 let name = Quoted(name.as_bytes());
-                survey.notes.push(format!("--skip-user: the source has no user {name}"));
+                source_stats.notes.push(format!("--skip-user: the source has no user {name}"));
             }
         }
         let default = wanted.remove(DEFAULT_USER);
@@ -102,23 +102,25 @@ impl Users {
             let user = format!("the user {}", Quoted(&name));
             let skip = format!("--skip-user {}", shown::for_shell(&name));
             let (text, rules, unknown) = match rules::translate(&name, &words, mapping) {
-                Ok(Translated { user, rules, unknown }) => (user.text(), rules, unknown),
+                Ok(TranslatedUser { user, rules, unknown }) => (user.text(), rules, unknown),
                 Err(why) => {
-                    survey.problems.add(format!("{user}: {why}. Fix the user, or pass {skip}"));
+                    source_stats
+                        .problems
+                        .add(format!("{user}: {why}. Fix the user, or pass {skip}"));
                     continue;
                 }
             };
             match existing.get(&name).map(|words| words.join(&b' ') == text) {
                 Some(true) => {}
                 _ if own.contains(&name) => {
-                    survey.notes.push(format!(
+                    source_stats.notes.push(format!(
                         "{user} is not copied, because the import logs in to the cluster as that \
                          user"
                     ));
                     continue;
                 }
                 Some(false) if !chosen.replaces => {
-                    survey.problems.add(format!(
+                    source_stats.problems.add(format!(
                         "{user}: this user already exists in the cluster with different rules or \
                          passwords. Pass --replace-users, or {skip}"
                     ));
@@ -129,7 +131,7 @@ impl Users {
             users.count += 1;
             if !unknown.is_empty() {
                 let unknown = unknown.join(" ");
-                survey.notes.push(format!(
+                source_stats.notes.push(format!(
                     "{user} is copied without these rules, which refer to commands that Quorate \
                      does not support: {unknown}"
                 ));
@@ -137,11 +139,11 @@ impl Users {
         }
         let new = users.changes.keys().filter(|name| !existing.contains_key(*name)).count();
         if new > 0 && existing.len() + new > USERS_MAX {
-            survey.problems.add(format!("a cluster can have at most {USERS_MAX} users"));
+            source_stats.problems.add(format!("a cluster can have at most {USERS_MAX} users"));
         }
-        survey.notes.extend(of_default(default.as_deref(), &existing));
+        source_stats.notes.extend(of_default(default.as_deref(), &existing));
         if users.count > 0 && !mapping.databases.is_empty() && mapping.prefix.is_empty() {
-            survey.notes.push(
+            source_stats.notes.push(
                 "the permissions of the imported users apply to all databases of the cluster"
                     .to_owned(),
             );
@@ -155,7 +157,7 @@ impl Users {
             let words = Vec::from_iter(head.into_iter().chain(rules.iter().map(Vec::as_slice)));
             // The rules start with `reset`, so a retry has the same result.
             if let Value::Error(why) = target.retry(|connection| connection.call(&words))? {
-                return Err(Halt::Failed(format!(
+                return Err(StepError::Failed(format!(
                     "the cluster rejected the user {}: {why}. Fix the user at the source, or pass \
                      --skip-user {}",
                     Quoted(name),

@@ -4,7 +4,7 @@
 //! pause depends on the recent writes and not on the number of keys:
 //!
 //! 1. While the source accepts writes, a scan compares all keys. The keys that differ, and the keys
-//!    that the source writes meanwhile, are collected as [`Unverified`].
+//!    that the source writes meanwhile, are collected as [`UnverifiedKeys`].
 //! 2. Further rounds compare only the collected keys, until their number stops shrinking.
 //! 3. During the pause, the remaining keys, the function libraries and the key counts are compared.
 //!
@@ -21,13 +21,13 @@ use quorate_client::redis::connection::Endpoint;
 
 use super::board::{COMPARED, ImportState};
 use super::compare::{CLOCKS_MS, Comparison};
-use super::dumps::{self, Dumps};
+use super::dumps::{self, DumpFetcher};
 use super::events::Keys;
 use super::options::Options;
 use super::pause;
 use super::source::Source;
 use super::target::Target;
-use super::unverified::Unverified;
+use super::unverified::UnverifiedKeys;
 
 /// This many keys can be compared within milliseconds, so another round would gain nothing.
 const FEW_KEYS: usize = 500;
@@ -50,9 +50,9 @@ enum ExtraKeyPolicy {
 pub(crate) struct Verifier<'a> {
     source: &'a dyn Source,
     options: &'a Options,
-    board: &'a ImportState,
+    import_state: &'a ImportState,
     /// One reader for each shard of the source.
-    shards: Vec<Dumps<'a>>,
+    shards: Vec<DumpFetcher<'a>>,
 }
 
 impl<'a> Verifier<'a> {
@@ -60,13 +60,13 @@ impl<'a> Verifier<'a> {
     pub(crate) fn open(
         (source, servers): (&'a dyn Source, &'a [Endpoint]),
         options: &'a Options,
-        board: &'a ImportState,
+        import_state: &'a ImportState,
     ) -> Outcome<Self> {
-        let open = |server| Dumps::open(server, &options.selection);
+        let open = |server| DumpFetcher::open(server, &options.selection);
         Ok(Self {
             source,
             options,
-            board,
+            import_state,
             shards: servers.iter().map(open).collect::<Outcome<_>>()?,
         })
     }
@@ -76,7 +76,7 @@ impl<'a> Verifier<'a> {
     pub(crate) fn before_pause(
         &mut self,
         target: &Target,
-        unverified: &Arc<Unverified>,
+        unverified: &Arc<UnverifiedKeys>,
     ) -> Outcome<u64> {
         let selection = &self.options.selection;
         let (mut scans, mut scanned, mut previous) = (0, 0, usize::MAX);
@@ -107,7 +107,7 @@ impl<'a> Verifier<'a> {
         }
     }
 
-    fn scan(&mut self, unverified: &Unverified, comparison: &mut Comparison) -> Outcome<()> {
+    fn scan(&mut self, unverified: &UnverifiedKeys, comparison: &mut Comparison) -> Outcome<()> {
         // The copy has already counted the keys that are skipped.
         let skipped = self.options.selection.count.load(SeqCst);
         self.compare_all(comparison)?;
@@ -124,7 +124,7 @@ impl<'a> Verifier<'a> {
     fn round(
         &mut self,
         mut keys: Keys,
-        unverified: &Unverified,
+        unverified: &UnverifiedKeys,
         comparison: &mut Comparison,
     ) -> Outcome<()> {
         for dumps in &mut self.shards {
@@ -139,11 +139,11 @@ impl<'a> Verifier<'a> {
     /// Compares every key, or the sample that `comparison` wants.
     pub(crate) fn compare_all(&mut self, comparison: &mut Comparison) -> Outcome<()> {
         let sizes = self.sizes()?;
-        self.board.begin(COMPARED, Unit::Keys, sizes.values().sum());
+        self.import_state.begin(COMPARED, Unit::Keys, sizes.values().sum());
         for dumps in &mut self.shards {
             comparison.tolerance_ms = if dumps.is_exact { 0 } else { CLOCKS_MS };
             dumps.libraries(comparison)?;
-            dumps.scan([0, 0], self.board, comparison)?;
+            dumps.scan([0, 0], self.import_state, comparison)?;
         }
         self.compare_counts(sizes, ExtraKeyPolicy::Search, comparison)
     }
@@ -165,11 +165,11 @@ impl<'a> Verifier<'a> {
 
     /// Compares `keys`, each of which may be on any shard or on none.
     fn compare_keys(&mut self, keys: Keys, comparison: &mut Comparison) -> Outcome<()> {
-        self.board.begin(COMPARED, Unit::Keys, keys.len() as u64);
+        self.import_state.begin(COMPARED, Unit::Keys, keys.len() as u64);
         // A sample could leave out a key that is known to differ.
         let keys_max = std::mem::replace(&mut comparison.keys_max, u64::MAX);
         for (db, mut page) in dumps::pages(keys) {
-            self.board.done.fetch_add(page.len() as u64, SeqCst);
+            self.import_state.done.fetch_add(page.len() as u64, SeqCst);
             for dumps in &mut self.shards {
                 comparison.tolerance_ms = if dumps.is_exact { 0 } else { CLOCKS_MS };
                 let present = dumps.take_present(db, &mut page)?;

@@ -10,14 +10,14 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::SeqCst;
 use std::sync::mpsc::Receiver;
 
-use quorate_client::halt::{Halt, Outcome};
+use quorate_client::halt::{Outcome, StepError};
 use quorate_client::redis::connection::Connection;
 use quorate_resp::Value;
 
 use super::blocks::Block;
 use super::board::{Retries, Shard, locked};
-use super::chains::Chain;
-use super::record::{Position, Record};
+use super::chains::Checkpoint;
+use super::record::{Position, ProgressRecord};
 use super::routes::{Route, Routes};
 use super::target::{self, Target};
 
@@ -32,7 +32,7 @@ pub(crate) struct Writer<'a> {
     route: &'a Route,
     shards: &'a [Arc<Shard>],
     /// The import record as of the last block in `flying`.
-    record: Record,
+    record: ProgressRecord,
     /// The last step that is known to be applied.
     step: u64,
     /// The blocks that are not known to be applied, each with its MULTI and `IMPORT STEP` commands.
@@ -46,18 +46,18 @@ impl<'a> Writer<'a> {
         target: Target,
         (routes, route): (&'a Routes, &'a Route),
         shards: &'a [Arc<Shard>],
-        Chain { step, record }: Chain,
+        Checkpoint { step, record }: Checkpoint,
     ) -> Self {
         Self { target, routes, route, shards, record, step, flying: VecDeque::new(), sent: 0 }
     }
 
     /// Writes all of `blocks`; returns the last step and its record.
-    pub(crate) fn run(mut self, blocks: &Receiver<Block>) -> Outcome<Chain> {
+    pub(crate) fn run(mut self, blocks: &Receiver<Block>) -> Outcome<Checkpoint> {
         let mut retries = Retries::default();
         loop {
             if self.flying.is_empty() {
                 let Ok(block) = blocks.recv() else {
-                    return Ok(Chain { step: self.step, record: self.record });
+                    return Ok(Checkpoint { step: self.step, record: self.record });
                 };
                 self.take(block)?;
             }
@@ -86,7 +86,7 @@ impl<'a> Writer<'a> {
 
     fn take(&mut self, block: Block) -> Outcome<()> {
         // Order matters: an import resumes from the root group's position, so shards apply first.
-        block.follows.iter().try_for_each(|part| part.recv().map_err(|_| Halt::Elsewhere))?;
+        block.follows.iter().try_for_each(|part| part.recv().map_err(|_| StepError::Elsewhere))?;
         if let Some((shard, route)) =
             self.shards.get(block.shard).zip(self.routes.all().nth(block.route))
         {
@@ -140,7 +140,7 @@ impl<'a> Writer<'a> {
 }
 
 /// Reads the replies to MULTI, the step, the block's commands and EXEC. Fails with
-/// [`Halt::Unfit`] if copying keys again can replace a command that the cluster has rejected.
+/// [`StepError::Unfit`] if copying keys again can replace a command that the cluster has rejected.
 fn await_block(connection: &mut Connection, block: &Block, can_rewind: bool) -> Outcome<()> {
     let refused = |at: usize, why: &str| match at.checked_sub(1) {
         Some(at) => format!("the cluster refuses {}: {why}", block.describe(at)),
@@ -157,8 +157,8 @@ fn await_block(connection: &mut Connection, block: &Block, can_rewind: bool) -> 
             let at = at.saturating_sub(1);
             // Other errors, such as OOM and NOPERM, are not caused by the command's form.
             return Err(match why.starts_with("ERR") && is_replaceable(at, &why) {
-                true => Halt::Unfit(refused(at, &why)),
-                false => Halt::Failed(refused(at, &why)),
+                true => StepError::Unfit(refused(at, &why)),
+                false => StepError::Failed(refused(at, &why)),
             });
         }
     }
@@ -166,8 +166,10 @@ fn await_block(connection: &mut Connection, block: &Block, can_rewind: bool) -> 
         // If one command failed, the others have taken effect, and the position has advanced.
         Value::Array(replies) => {
             replies.iter().enumerate().try_for_each(|(at, reply)| match reply {
-                Value::Error(why) if is_replaceable(at, why) => Err(Halt::Unfit(refused(at, why))),
-                Value::Error(why) => Err(Halt::Spoiled(refused(at, why))),
+                Value::Error(why) if is_replaceable(at, why) => {
+                    Err(StepError::Unfit(refused(at, why)))
+                }
+                Value::Error(why) => Err(StepError::Spoiled(refused(at, why))),
                 _ => Ok(()),
             })
         }

@@ -20,7 +20,7 @@ use quorate_node::directory::{ApplyError, StateMachine, factory_of};
 use quorate_node::shards::{ShardSplitPhase, cluster_of_shard};
 
 use crate::backup::{
-    BackupError, ClusterId, Header, Progress, RestoreError, failed, sift, told, unusable,
+    BackupError, ClusterId, Header, ProgressFn, RestoreError, failed, sift, told, unusable,
 };
 use crate::stored;
 
@@ -32,33 +32,33 @@ const RDB_PART_BYTES: usize = 256 * 1024;
 
 /// The state of a Raft group at one entry, outside of any node.
 #[derive(Debug)]
-pub struct Replay {
+pub struct ReplayState {
     machine: StateMachine,
     header: Header,
     /// The bytes of entries applied since the engine's last background work.
     unworked_bytes: usize,
 }
 
-impl Replay {
-    /// Loads the part of a backup that `unpacker` is at: into memory, or into a disk engine in the
-    /// empty directory `engine_dir`.
+impl ReplayState {
+    /// Loads the part of a backup that `block_reader` is at: into memory, or into a disk engine in
+    /// the empty directory `engine_dir`.
     ///
     /// # Errors
     /// [`RestoreError::Backup`], or [`RestoreError::Failed`] if that directory fails.
     pub fn load(
-        unpacker: &mut BlockReader<'_>,
+        block_reader: &mut BlockReader<'_>,
         engine_dir: Option<&Path>,
-        progress: Progress<'_>,
+        progress: ProgressFn<'_>,
     ) -> Result<Self, RestoreError> {
         let kind = engine_dir.map_or(EngineKind::Memory, |_| EngineKind::Disk);
         let engine = factory_of(kind).fresh(engine_dir.unwrap_or(Path::new("")));
         let mut restore = Restore::new(engine.map_err(failed)?);
-        while let Some(raw) = unpacker.block()? {
+        while let Some(raw) = block_reader.block()? {
             restore.feed(&raw).map_err(told)?;
-            progress(unpacker.file_bytes());
+            progress(block_reader.file_bytes());
         }
         let machine = StateMachine::of(restore.finish().map_err(told)?);
-        let (machine, header) = (machine.map_err(|it| told(unusable(it)))?, unpacker.header());
+        let (machine, header) = (machine.map_err(|it| told(unusable(it)))?, block_reader.header());
         if machine.applied() != header.index {
             return Err(BackupError::Damage(
                 "the backup's content does not match its header".to_owned(),
@@ -81,7 +81,7 @@ impl Replay {
     /// Applies the next entry. After an error, the state must not be used.
     ///
     /// # Errors
-    /// As [`Replay::load`].
+    /// As [`ReplayState::load`].
     ///
     /// # Panics
     /// If `entry` does not directly follow the last applied entry.
@@ -196,15 +196,15 @@ impl Replay {
 /// # Errors
 /// [`RestoreError::Backup`].
 pub fn digests_of_backup(input: &mut dyn Read) -> Result<Vec<u64>, RestoreError> {
-    let (mut unpacker, mut digests) = (BlockReader::new(input)?, Vec::new());
+    let (mut block_reader, mut digests) = (BlockReader::new(input)?, Vec::new());
     loop {
-        sift(&mut unpacker, &mut |_| (), &mut |sifted| {
-            if let StreamPart::System(keyspace) = sifted {
+        sift(&mut block_reader, &mut |_| (), &mut |stream_part| {
+            if let StreamPart::System(keyspace) = stream_part {
                 digests.push(keyspace.digest());
             }
             Ok(())
         })?;
-        if !unpacker.next_shard()? {
+        if !block_reader.next_shard()? {
             return Ok(digests);
         }
     }

@@ -34,8 +34,8 @@ use quorate_node::shards::{delete, directory_of, shards_in};
 use quorate_node::{Config, IdentityError};
 
 pub use self::unsharded::Omissions;
-pub use crate::census::{Census, ShardCensus, census, key_counts};
-use crate::new_state::{NewState, PIECE_BYTES};
+pub use crate::census::{BackupCounts, ShardCounts, census, key_counts};
+use crate::new_state::{PIECE_BYTES, StateWriter};
 use crate::{fresh_log, owners};
 
 /// How far a restore advances the log index, and therefore the revisions. The jump must exceed the
@@ -48,11 +48,11 @@ const INDEX_END: u64 = 1 << 44;
 const NODE: NodeId = NodeId(1);
 
 /// A progress callback that receives the number of bytes read from the file so far.
-pub type Progress<'a> = &'a mut dyn FnMut(u64);
+pub type ProgressFn<'a> = &'a mut dyn FnMut(u64);
 
 /// A summary of a backup whose contents have been fully verified.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Verified {
+pub struct VerifiedBackup {
     /// The backup's header.
     pub header: Header,
     /// The number of shards, or 0 if the backup is unsharded.
@@ -71,7 +71,7 @@ pub struct Verified {
     pub raw_bytes: u64,
 }
 
-impl Verified {
+impl VerifiedBackup {
     /// Adds the statistics of the backup's next part.
     fn add(&mut self, part: Self) {
         (self.keys, self.records) = (self.keys + part.keys, self.records + part.records);
@@ -81,7 +81,7 @@ impl Verified {
 
 /// A summary of a backup whose checksums are valid. Its records have not been decoded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Checked {
+pub struct CheckedBackup {
     /// The backup's header.
     pub header: Header,
     /// The number of shards, or 0 if the backup is unsharded.
@@ -94,9 +94,9 @@ pub struct Checked {
 
 /// The result of a successful restore.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Restored {
+pub struct RestoreSummary {
     /// A summary of the restored backup.
-    pub verified: Verified,
+    pub verified: VerifiedBackup,
     /// The new cluster's id.
     pub cluster: ClusterId,
     /// The log index from which the new cluster continues.
@@ -107,7 +107,7 @@ pub struct Restored {
 
 /// What a restore does with the shards of a backup. Has no effect on an unsharded backup.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Shards {
+pub enum ShardMode {
     /// The new cluster has the same shards.
     Keep,
     /// The new cluster is unsharded, and has the data of all shards.
@@ -148,14 +148,14 @@ pub(crate) fn told(error: Stream) -> RestoreError {
 
 /// Reads and verifies one part of a backup, and passes its contents to `take`.
 pub(crate) fn sift(
-    unpacker: &mut BlockReader<'_>,
-    progress: Progress<'_>,
+    block_reader: &mut BlockReader<'_>,
+    progress: ProgressFn<'_>,
     take: PartSink<'_>,
-) -> Result<Verified, RestoreError> {
-    let header = unpacker.header();
+) -> Result<VerifiedBackup, RestoreError> {
+    let header = block_reader.header();
     let (mut keys, mut versioned_keys, mut revision) = (0, 0, 0);
-    let mut checked = |sifted: StreamPart<'_>| {
-        if let StreamPart::System(keyspace) = &sifted {
+    let mut checked = |stream_part: StreamPart<'_>| {
+        if let StreamPart::System(keyspace) = &stream_part {
             if keyspace.applied() != header.index.0
                 || keyspace.timestamp_ms() != header.timestamp_ms
             {
@@ -165,18 +165,18 @@ pub(crate) fn sift(
             let versioned = keyspace.versioned();
             (versioned_keys, revision) = (versioned.keys, versioned.revision);
         }
-        take(sifted)
+        take(stream_part)
     };
-    let mut sieve = StreamSplitter::default();
-    while let Some(raw) = unpacker.block()? {
-        sieve.feed(&raw, &mut checked).map_err(told)?;
-        progress(unpacker.file_bytes());
+    let mut stream_splitter = StreamSplitter::default();
+    while let Some(raw) = block_reader.block()? {
+        stream_splitter.feed(&raw, &mut checked).map_err(told)?;
+        progress(block_reader.file_bytes());
     }
-    let records = sieve.finish(&mut checked).map_err(told)?;
-    let (file_bytes, raw_bytes) = (unpacker.file_bytes(), unpacker.raw_bytes());
-    Ok(Verified {
+    let records = stream_splitter.finish(&mut checked).map_err(told)?;
+    let (file_bytes, raw_bytes) = (block_reader.file_bytes(), block_reader.raw_bytes());
+    Ok(VerifiedBackup {
         header,
-        shards: unpacker.contents().count(),
+        shards: block_reader.contents().count(),
         keys,
         versioned_keys,
         revision,
@@ -198,12 +198,12 @@ pub fn header(input: &mut dyn Read) -> Result<Header, BackupError> {
 ///
 /// # Errors
 /// [`BackupError`].
-pub fn check(input: &mut dyn Read) -> Result<Checked, BackupError> {
-    let mut unpacker = BlockReader::new(input)?;
-    while unpacker.next_shard()? {}
-    let (file_bytes, raw_bytes) = (unpacker.file_bytes(), unpacker.raw_bytes());
-    let contents = unpacker.contents();
-    Ok(Checked { header: contents.header, shards: contents.count(), file_bytes, raw_bytes })
+pub fn check(input: &mut dyn Read) -> Result<CheckedBackup, BackupError> {
+    let mut block_reader = BlockReader::new(input)?;
+    while block_reader.next_shard()? {}
+    let (file_bytes, raw_bytes) = (block_reader.file_bytes(), block_reader.raw_bytes());
+    let contents = block_reader.contents();
+    Ok(CheckedBackup { header: contents.header, shards: contents.count(), file_bytes, raw_bytes })
 }
 
 /// Reads a whole backup and verifies its contents as a restore would. Needs little memory for a
@@ -211,19 +211,22 @@ pub fn check(input: &mut dyn Read) -> Result<Checked, BackupError> {
 ///
 /// # Errors
 /// [`RestoreError::Backup`].
-pub fn verify(input: &mut dyn Read, progress: Progress<'_>) -> Result<Verified, RestoreError> {
-    let mut unpacker = BlockReader::new(input)?;
-    let map = unpacker.contents().map.clone();
-    let mut check = |unpacker: &mut BlockReader<'_>| {
-        let shard = unpacker.shard();
-        sift(unpacker, progress, &mut |sifted| match sifted {
+pub fn verify(
+    input: &mut dyn Read,
+    progress: ProgressFn<'_>,
+) -> Result<VerifiedBackup, RestoreError> {
+    let mut block_reader = BlockReader::new(input)?;
+    let map = block_reader.contents().map.clone();
+    let mut check = |block_reader: &mut BlockReader<'_>| {
+        let shard = block_reader.shard();
+        sift(block_reader, progress, &mut |stream_part| match stream_part {
             StreamPart::System(keyspace) => admitted(*keyspace, shard, &map).map(drop),
             StreamPart::Record(..) => Ok(()),
         })
     };
-    let mut verified = check(&mut unpacker)?;
-    while unpacker.next_shard()? {
-        verified.add(check(&mut unpacker)?);
+    let mut verified = check(&mut block_reader)?;
+    while block_reader.next_shard()? {
+        verified.add(check(&mut block_reader)?);
     }
     Ok(verified)
 }
@@ -247,7 +250,7 @@ pub(crate) fn unusable(error: ApplyError) -> Stream {
 struct StateConverter<'a> {
     shard: ShardId,
     map: &'a ShardMap,
-    state: NewState,
+    state: StateWriter,
     stream: StreamWriter,
     /// Output that has not been written to `state` yet.
     piece: Vec<u8>,
@@ -258,10 +261,10 @@ struct StateConverter<'a> {
 impl StateConverter<'_> {
     fn take(
         &mut self,
-        sifted: StreamPart<'_>,
+        stream_part: StreamPart<'_>,
         begin: (Index, NodeId, &Member),
     ) -> Result<(), Stream> {
-        match sifted {
+        match stream_part {
             StreamPart::System(keyspace) => {
                 let (index, node, member) = begin;
                 let mut machine = admitted(*keyspace, self.shard, self.map)?;
@@ -311,8 +314,8 @@ pub async fn restore(
     env: &Env,
     input: &mut dyn Read,
     config: &Config,
-    progress: Progress<'_>,
-) -> Result<Restored, RestoreError> {
+    progress: ProgressFn<'_>,
+) -> Result<RestoreSummary, RestoreError> {
     restore_beyond(env, input, config, RecoveryPoint::default(), progress).await
 }
 
@@ -326,9 +329,9 @@ pub async fn restore_beyond(
     input: &mut dyn Read,
     config: &Config,
     end: RecoveryPoint,
-    progress: Progress<'_>,
-) -> Result<Restored, RestoreError> {
-    restore_with(env, input, config, (end, Shards::Keep), progress).await
+    progress: ProgressFn<'_>,
+) -> Result<RestoreSummary, RestoreError> {
+    restore_with(env, input, config, (end, ShardMode::Keep), progress).await
 }
 
 /// As [`restore_beyond`], but can merge the `shards`. With the memory engine, a merge needs enough
@@ -340,14 +343,14 @@ pub async fn restore_with(
     env: &Env,
     input: &mut dyn Read,
     config: &Config,
-    (end, shards): (RecoveryPoint, Shards),
-    progress: Progress<'_>,
-) -> Result<Restored, RestoreError> {
+    (end, shards): (RecoveryPoint, ShardMode),
+    progress: ProgressFn<'_>,
+) -> Result<RestoreSummary, RestoreError> {
     let dir = &config.data_dir;
     check_place(env, dir)?;
-    let mut unpacker = BlockReader::new(input)?;
+    let mut block_reader = BlockReader::new(input)?;
     let end = if planted::is(PlantedBug::JumpFromTarget) { RecoveryPoint::default() } else { end };
-    let last = unpacker.contents().groups().fold(end.index, |last, (_, it)| last.max(it.index));
+    let last = block_reader.contents().groups().fold(end.index, |last, (_, it)| last.max(it.index));
     if last >= INDEX_END - 2 * JUMP {
         return Err(failed(format!(
             "the log index {last} is too high to restore: the new cluster would run out of \
@@ -361,7 +364,7 @@ pub async fn restore_with(
         return Err(RestoreError::Occupied(dir.display().to_string()));
     }
     let restored =
-        restore_as(env, &mut unpacker, config, (identity, first, shards), progress).await;
+        restore_as(env, &mut block_reader, config, (identity, first, shards), progress).await;
     drop(lock);
     restored
 }
@@ -370,33 +373,33 @@ pub async fn restore_with(
 /// `first`.
 async fn restore_as(
     env: &Env,
-    unpacker: &mut BlockReader<'_>,
+    block_reader: &mut BlockReader<'_>,
     config: &Config,
-    (identity, first, shards): (Identity, RecoveryPoint, Shards),
-    progress: Progress<'_>,
-) -> Result<Restored, RestoreError> {
-    let (dir, map) = (&config.data_dir, unpacker.contents().map.clone());
+    (identity, first, shards): (Identity, RecoveryPoint, ShardMode),
+    progress: ProgressFn<'_>,
+) -> Result<RestoreSummary, RestoreError> {
+    let (dir, map) = (&config.data_dir, block_reader.contents().map.clone());
     clear_away(env, dir, &identity).map_err(failed)?;
     clear_engine(env, config).map_err(failed)?;
     // Remove shards left by an interrupted restore, which may have used a different backup.
     for shard in shards_in(&*env.disk, dir).map_err(failed)? {
         delete(&*env.disk, dir, shard).map_err(failed)?;
     }
-    let groups = NewGroups { env, identity: &identity, first, map: &map };
-    if shards == Shards::Merge && map.count() > 0 {
-        let unsharded::Merged { verified, index, omissions } =
-            unsharded::write(&groups, unpacker, config, progress).await?;
+    let groups = GroupParams { env, identity: &identity, first, map: &map };
+    if shards == ShardMode::Merge && map.count() > 0 {
+        let unsharded::MergeResult { verified, index, omissions } =
+            unsharded::write(&groups, block_reader, config, progress).await?;
         let cluster = ClusterId(env.rng.next_u64() | 1);
         let identity = Identity { cluster, node: NODE, shards: 0, ..identity };
         identity.save(&*env.disk, dir).map_err(failed)?;
-        return Ok(Restored { verified, cluster, index, omissions });
+        return Ok(RestoreSummary { verified, cluster, index, omissions });
     }
-    let mut verified = groups.write(unpacker, config, progress).await?;
+    let mut verified = groups.write(block_reader, config, progress).await?;
     let cluster = ClusterId(env.rng.next_u64() | 1);
-    while unpacker.next_shard()? {
-        let shard = unpacker.shard();
+    while block_reader.next_shard()? {
+        let shard = block_reader.shard();
         let config = empty_shard(env, config, &identity, shard)?;
-        verified.add(groups.write(unpacker, &config, progress).await?);
+        verified.add(groups.write(block_reader, &config, progress).await?);
         let cluster = cluster_of_shard(cluster, shard);
         let own = Identity { cluster, node: NODE, ..identity.of_shard(shard) };
         own.save(&*env.disk, &config.data_dir).map_err(failed)?;
@@ -405,7 +408,12 @@ async fn restore_as(
     // then, startup ignores the shard directories.
     let shards = owners::in_identity(&map);
     Identity { cluster, node: NODE, shards, ..identity }.save(&*env.disk, dir).map_err(failed)?;
-    Ok(Restored { verified, cluster, index: Index(first.index), omissions: Omissions::default() })
+    Ok(RestoreSummary {
+        verified,
+        cluster,
+        index: Index(first.index),
+        omissions: Omissions::default(),
+    })
 }
 
 /// Creates the directory of `shard` inside the root group's directory, and returns the shard's
@@ -424,48 +432,49 @@ fn empty_shard(
 }
 
 /// The parameters that all Raft groups of the restored node share.
-struct NewGroups<'a> {
+struct GroupParams<'a> {
     env: &'a Env,
     identity: &'a Identity,
     first: RecoveryPoint,
     map: &'a ShardMap,
 }
 
-impl NewGroups<'_> {
+impl GroupParams<'_> {
     /// Returns the record of the only member, which adds its addresses as soon as it leads.
     fn member(&self, config: &Config) -> Member {
         Member { name: config.id.clone(), instance: self.identity.instance, ..Member::default() }
     }
 
-    /// Returns the first term of the group whose part `unpacker` is at.
-    fn term_after(unpacker: &BlockReader<'_>) -> Term {
-        Term(unpacker.header().term.0 + 1)
+    /// Returns the first term of the group whose part `block_reader` is at.
+    fn term_after(block_reader: &BlockReader<'_>) -> Term {
+        Term(block_reader.header().term.0 + 1)
     }
 
-    /// Writes the state and the log for the current part of `unpacker` to the data directory of
+    /// Writes the state and the log for the current part of `block_reader` to the data directory of
     /// `config`.
     async fn write(
         &self,
-        unpacker: &mut BlockReader<'_>,
+        block_reader: &mut BlockReader<'_>,
         config: &Config,
-        progress: Progress<'_>,
-    ) -> Result<Verified, RestoreError> {
+        progress: ProgressFn<'_>,
+    ) -> Result<VerifiedBackup, RestoreError> {
         let (env, dir) = (self.env, &config.data_dir);
         let shards = self.map.count();
-        let (index, term) = (Index(self.first.index), Self::term_after(unpacker));
+        let (index, term) = (Index(self.first.index), Self::term_after(block_reader));
         let member = self.member(config);
         let mark = SnapshotMetadata { index, term, configuration: MembershipConfig::of_one(NODE) };
         let mut passage = StateConverter {
-            shard: unpacker.shard(),
+            shard: block_reader.shard(),
             map: self.map,
-            state: NewState::begin(env, dir, &*config.cellar, mark.clone()).map_err(failed)?,
+            state: StateWriter::begin(env, dir, &*config.cellar, mark.clone()).map_err(failed)?,
             stream: StreamWriter::default(),
             piece: Vec::new(),
             now_ms: self.first.at_ms,
         };
-        let sifted =
-            sift(unpacker, progress, &mut |sifted| passage.take(sifted, (index, NODE, &member)));
-        let verified = match sifted {
+        let stream_part = sift(block_reader, progress, &mut |stream_part| {
+            passage.take(stream_part, (index, NODE, &member))
+        });
+        let verified = match stream_part {
             Ok(verified) => verified,
             Err(error) => {
                 passage.state.abandon();

@@ -13,19 +13,19 @@ const READ_BYTES_MAX: u64 = 64 << 20;
 
 /// The key counts of a backup, in enough detail to reveal a loss in any database or namespace.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Census {
+pub struct BackupCounts {
     /// The number of versioned keys, if it is known.
     pub versioned_keys: Option<u64>,
     /// The namespaces at the time of the backup.
     pub namespaces: Namespaces,
     /// Each shard, starting with shard 1. An unsharded cluster counts as one shard, because its
     /// first split moves all keys to shard 1.
-    pub shards: Vec<ShardCensus>,
+    pub shards: Vec<ShardCounts>,
 }
 
 /// The key counts of one shard in a backup.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct ShardCensus {
+pub struct ShardCounts {
     /// The namespace that the shard belongs to.
     pub namespace: NamespaceId,
     /// The number of keys in all databases, including cache keys.
@@ -34,7 +34,7 @@ pub struct ShardCensus {
     pub databases: Vec<DatabaseCounts>,
 }
 
-impl Census {
+impl BackupCounts {
     /// Returns the total numbers of keys, without the keys that are known to be in listed caches.
     pub fn counts_without_caches(&self) -> KeyCounts {
         let mut keys = 0_u64;
@@ -51,11 +51,11 @@ impl Census {
 /// # Errors
 /// [`BackupError`].
 pub fn key_counts(input: &mut dyn Read) -> Result<KeyCounts, BackupError> {
-    let mut unpacker = BlockReader::new(input)?;
-    let Contents { shards, versioned_keys, .. } = unpacker.contents();
+    let mut block_reader = BlockReader::new(input)?;
+    let Contents { shards, versioned_keys, .. } = block_reader.contents();
     match shards.iter().map(|part| part.keys).reduce(u64::saturating_add) {
         Some(keys) => Ok(KeyCounts { keys, versioned_keys: Some(*versioned_keys) }),
-        None => Ok(read_part(&mut unpacker, 0)?.census().counts),
+        None => Ok(read_part(&mut block_reader, 0)?.census().counts),
     }
 }
 
@@ -67,38 +67,45 @@ pub fn key_counts(input: &mut dyn Read) -> Result<KeyCounts, BackupError> {
 ///
 /// # Errors
 /// [`BackupError`].
-pub fn census(input: &mut dyn Read) -> Result<Census, BackupError> {
-    let mut unpacker = BlockReader::new(input)?;
-    let Contents { shards: parts, versioned_keys, map, census, .. } = unpacker.contents().clone();
+pub fn census(input: &mut dyn Read) -> Result<BackupCounts, BackupError> {
+    let mut block_reader = BlockReader::new(input)?;
+    let Contents { shards: parts, versioned_keys, map, census, .. } =
+        block_reader.contents().clone();
     if parts.is_empty() {
-        let group = read_part(&mut unpacker, READ_BYTES_MAX)?.census();
+        let group = read_part(&mut block_reader, READ_BYTES_MAX)?.census();
         let KeyCounts { keys, versioned_keys } = group.counts;
         let shard =
-            ShardCensus { namespace: NamespaceId::DEFAULT, keys, databases: group.databases };
-        return Ok(Census { versioned_keys, namespaces: Namespaces::whole(), shards: vec![shard] });
+            ShardCounts { namespace: NamespaceId::DEFAULT, keys, databases: group.databases };
+        return Ok(BackupCounts {
+            versioned_keys,
+            namespaces: Namespaces::whole(),
+            shards: vec![shard],
+        });
     }
-    let census = if census.is_empty() { read_shards(&mut unpacker)? } else { census };
+    let census = if census.is_empty() { read_shards(&mut block_reader)? } else { census };
     let mut census = census.into_iter();
     let mut shards = Vec::new();
     for (part, owner) in parts.iter().zip(map.owners()) {
         let databases = census.next().unwrap_or_default();
-        shards.push(ShardCensus { namespace: owner.namespace, keys: part.keys, databases });
+        shards.push(ShardCounts { namespace: owner.namespace, keys: part.keys, databases });
     }
     let namespaces = Namespaces::clone(map.namespaces());
-    Ok(Census { versioned_keys: Some(versioned_keys), namespaces, shards })
+    Ok(BackupCounts { versioned_keys: Some(versioned_keys), namespaces, shards })
 }
 
 /// Reads the databases of the shards whose parts start within [`READ_BYTES_MAX`].
-fn read_shards(unpacker: &mut BlockReader<'_>) -> Result<Vec<Vec<DatabaseCounts>>, BackupError> {
+fn read_shards(
+    block_reader: &mut BlockReader<'_>,
+) -> Result<Vec<Vec<DatabaseCounts>>, BackupError> {
     let mut shards = Vec::new();
-    while shards.len() < unpacker.contents().shards.len() {
-        while unpacker.block()?.is_some() {
-            if unpacker.file_bytes() > READ_BYTES_MAX {
+    while shards.len() < block_reader.contents().shards.len() {
+        while block_reader.block()?.is_some() {
+            if block_reader.file_bytes() > READ_BYTES_MAX {
                 return Ok(shards);
             }
         }
-        unpacker.next_shard()?;
-        shards.push(read_part(unpacker, READ_BYTES_MAX)?.census().databases);
+        block_reader.next_shard()?;
+        shards.push(read_part(block_reader, READ_BYTES_MAX)?.census().databases);
     }
     Ok(shards)
 }
@@ -106,15 +113,15 @@ fn read_shards(unpacker: &mut BlockReader<'_>) -> Result<Vec<Vec<DatabaseCounts>
 /// Reads the current part at least up to the record of the databases, and then until the census is
 /// complete or `file_bytes_max` bytes of the file have been read.
 fn read_part(
-    unpacker: &mut BlockReader<'_>,
+    block_reader: &mut BlockReader<'_>,
     file_bytes_max: u64,
 ) -> Result<CountsReader, BackupError> {
     let mut reader = CountsReader::default();
     // The first block contains only the stream's header. The second is either full or the last.
-    let counted_at = unpacker.raw_bytes() + COUNTED_BYTES_MIN;
+    let counted_at = block_reader.raw_bytes() + COUNTED_BYTES_MIN;
     while !reader.is_complete()
-        && (unpacker.raw_bytes() < counted_at || unpacker.file_bytes() < file_bytes_max)
-        && let Some(raw) = unpacker.block()?
+        && (block_reader.raw_bytes() < counted_at || block_reader.file_bytes() < file_bytes_max)
+        && let Some(raw) = block_reader.block()?
     {
         reader.feed(&raw).map_err(|error| BackupError::Damage(error.to_string()))?;
     }

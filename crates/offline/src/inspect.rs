@@ -79,7 +79,7 @@ pub struct Member {
 
 /// A summary of a node's Raft log.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct LogView {
+pub struct LogSummary {
     /// The node that owns the log.
     pub owner: Owner,
     /// The number of segment files.
@@ -107,7 +107,7 @@ pub struct LogView {
 
 /// A summary of a node's newest snapshot.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct SnapshotView {
+pub struct SnapshotSummary {
     /// The node that owns the snapshot.
     pub owner: Owner,
     /// The snapshot file, or the disk engine's directory.
@@ -128,7 +128,7 @@ pub struct SnapshotView {
 
 /// A summary of a node's state after its committed entries have been applied.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct EngineView {
+pub struct EngineSummary {
     /// The node that owns the state.
     pub owner: Owner,
     /// The name of the node's storage engine.
@@ -221,7 +221,12 @@ fn members(machine: &StateMachine) -> Vec<Member> {
 ///
 /// # Errors
 /// [`InspectError`].
-pub fn log(env: &Env, dir: &Path, from: Option<u64>, count: u64) -> Result<LogView, InspectError> {
+pub fn log(
+    env: &Env,
+    dir: &Path,
+    from: Option<u64>,
+    count: u64,
+) -> Result<LogSummary, InspectError> {
     let held = hold(env, dir)?;
     let (log, recovered) = held.log(dir)?;
     let group = recovered.groups.get(&GROUP);
@@ -239,7 +244,7 @@ pub fn log(env: &Env, dir: &Path, from: Option<u64>, count: u64) -> Result<LogVi
     shown.map_err(unreadable)?;
     let stats = log.stats();
     let cuts = recovered.cuts.iter();
-    Ok(LogView {
+    Ok(LogSummary {
         owner: held.owner,
         segments: stats.segments,
         bytes: stats.bytes,
@@ -259,7 +264,7 @@ pub fn log(env: &Env, dir: &Path, from: Option<u64>, count: u64) -> Result<LogVi
 ///
 /// # Errors
 /// [`InspectError`].
-pub fn snapshot(env: &Env, dir: &Path) -> Result<Option<SnapshotView>, InspectError> {
+pub fn snapshot(env: &Env, dir: &Path) -> Result<Option<SnapshotSummary>, InspectError> {
     let held = hold(env, dir)?;
     let (log, _) = held.log(dir)?;
     let Some(SavedState { path, mark, machine }) = held.newest(dir, &log)? else { return Ok(None) };
@@ -270,7 +275,7 @@ pub fn snapshot(env: &Env, dir: &Path) -> Result<Option<SnapshotView>, InspectEr
         let opened = held.env.disk.open(&path, quorate_env::OpenMode::Read).map_err(unreadable)?;
         opened.len().map_err(unreadable)?
     };
-    Ok(Some(SnapshotView {
+    Ok(Some(SnapshotSummary {
         owner: held.owner,
         file: path,
         bytes,
@@ -286,7 +291,7 @@ pub fn snapshot(env: &Env, dir: &Path) -> Result<Option<SnapshotView>, InspectEr
 ///
 /// # Errors
 /// [`InspectError`].
-pub fn engine(env: &Env, dir: &Path) -> Result<EngineView, InspectError> {
+pub fn engine(env: &Env, dir: &Path) -> Result<EngineSummary, InspectError> {
     let held = hold(env, dir)?;
     let (log, recovered) = held.log(dir)?;
     let (mut machine, kept) = match held.newest(dir, &log)? {
@@ -301,7 +306,7 @@ pub fn engine(env: &Env, dir: &Path) -> Result<EngineView, InspectError> {
     let keyspace = machine.keyspace();
     let stats = keyspace.engine().stats();
     let rows = keyspace.databases();
-    Ok(EngineView {
+    Ok(EngineSummary {
         owner: held.owner,
         engine: held.engine.name(),
         snapshot: kept.0.0,

@@ -16,7 +16,7 @@ use quorate_node::directory::{ENGINE_DIR, GROUP, note_of};
 pub(crate) const PIECE_BYTES: usize = 1024 * 1024;
 
 /// A state that is being written.
-pub(crate) struct NewState {
+pub(crate) struct StateWriter {
     mark: SnapshotMetadata,
     target: Target,
 }
@@ -30,7 +30,7 @@ fn failed(error: SnapshotError) -> RestoreError {
     RestoreError::Engine(EngineError::Io(std::io::Error::other(error)))
 }
 
-impl NewState {
+impl StateWriter {
     /// Starts writing the state described by `mark` to `dir`, in the format of `factory`'s engine.
     ///
     /// # Errors
@@ -109,7 +109,7 @@ pub(crate) fn store(
     }
 }
 
-/// Writes all of `view` as the state `mark` in `dir`, and reports the bytes written to `tell`.
+/// Writes all of `view` as the state `mark` in `dir`, and reports the bytes written to `report_fn`.
 ///
 /// # Errors
 /// The device failed, or what `view` reads is damaged.
@@ -119,10 +119,10 @@ pub(crate) fn write(
     factory: &dyn EngineFactory,
     mark: SnapshotMetadata,
     view: Box<dyn View>,
-    tell: &mut dyn FnMut(u64),
+    report_fn: &mut dyn FnMut(u64),
 ) -> Result<(), RestoreError> {
-    let mut state = NewState::begin(env, dir, factory, mark)?;
-    match fill(&mut state, view, tell) {
+    let mut state = StateWriter::begin(env, dir, factory, mark)?;
+    match fill(&mut state, view, report_fn) {
         Ok(()) => state.finish(),
         Err(error) => {
             state.abandon();
@@ -132,9 +132,9 @@ pub(crate) fn write(
 }
 
 fn fill(
-    state: &mut NewState,
+    state: &mut StateWriter,
     view: Box<dyn View>,
-    tell: &mut dyn FnMut(u64),
+    report_fn: &mut dyn FnMut(u64),
 ) -> Result<(), RestoreError> {
     let mut export = Export::new(view);
     let mut piece = Vec::new();
@@ -143,7 +143,7 @@ fn fill(
         let more = export.next(PIECE_BYTES, &mut piece)?;
         state.write(&piece)?;
         written += piece.len() as u64;
-        tell(written);
+        report_fn(written);
         if !more {
             return Ok(());
         }

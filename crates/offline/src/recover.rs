@@ -151,7 +151,7 @@ pub enum Step {
 }
 
 /// A callback that receives frequent progress reports.
-pub type Tell<'a> = &'a mut dyn FnMut(Step);
+pub type ReportFn<'a> = &'a mut dyn FnMut(Step);
 
 /// The state of one Raft group, loaded from a surviving node's data directory.
 struct StoredState {
@@ -172,20 +172,24 @@ fn unusable(error: impl std::fmt::Display) -> RecoverError {
 ///
 /// # Errors
 /// Fails if the directory is in use, unreadable or not recoverable.
-pub fn look(env: &Env, dir: &Path, tell: Tell<'_>) -> Result<Survivor, RecoverError> {
+pub fn look(env: &Env, dir: &Path, report_fn: ReportFn<'_>) -> Result<Survivor, RecoverError> {
     shards::refuse_directory_of_shard(env, dir)?;
-    let (unfinished, stored) = stored(env, dir, tell)?;
-    let survivor = Survivor { unfinished, ..stored.check(tell)? };
+    let (unfinished, stored) = stored(env, dir, report_fn)?;
+    let survivor = Survivor { unfinished, ..stored.check(report_fn)? };
     // After an interrupted recovery, some shards may already belong to the new cluster.
-    if unfinished { Ok(survivor) } else { shards::look(env, dir, (&stored, survivor), tell) }
+    if unfinished { Ok(survivor) } else { shards::look(env, dir, (&stored, survivor), report_fn) }
 }
 
 /// Creates a new single-node cluster from the data in `dir`.
 ///
 /// # Errors
 /// See [`RecoverError`]. You can retry the recovery after an I/O error.
-pub async fn recover(env: &Env, dir: &Path, tell: Tell<'_>) -> Result<NewCluster, RecoverError> {
-    recover_as(env, dir, Options::default(), tell).await
+pub async fn recover(
+    env: &Env,
+    dir: &Path,
+    report_fn: ReportFn<'_>,
+) -> Result<NewCluster, RecoverError> {
+    recover_as(env, dir, Options::default(), report_fn).await
 }
 
 /// Recovers like [`recover`]. In addition, the new cluster permanently stops the old cluster as
@@ -194,8 +198,12 @@ pub async fn recover(env: &Env, dir: &Path, tell: Tell<'_>) -> Result<NewCluster
 /// # Errors
 /// See [`RecoverError`]. You can retry after an I/O error. An interrupted [`recover`] is completed
 /// without a takeover, in which case [`NewCluster::stops`] is empty.
-pub async fn take_over(env: &Env, dir: &Path, tell: Tell<'_>) -> Result<NewCluster, RecoverError> {
-    recover_as(env, dir, Options { takes_over: true, ..Options::default() }, tell).await
+pub async fn take_over(
+    env: &Env,
+    dir: &Path,
+    report_fn: ReportFn<'_>,
+) -> Result<NewCluster, RecoverError> {
+    recover_as(env, dir, Options { takes_over: true, ..Options::default() }, report_fn).await
 }
 
 /// How [`recover_as`] makes the new cluster.
@@ -217,7 +225,7 @@ pub async fn recover_as(
     env: &Env,
     dir: &Path,
     Options { takes_over, to_disk }: Options,
-    tell: Tell<'_>,
+    report_fn: ReportFn<'_>,
 ) -> Result<NewCluster, RecoverError> {
     shards::refuse_directory_of_shard(env, dir)?;
     if is_recovering(env, dir)? {
@@ -225,17 +233,17 @@ pub async fn recover_as(
         let made = finish(env, dir)?;
         drop(lock);
         // Only the new state records whether the interrupted recovery was a takeover.
-        let (_, stored) = stored(env, dir, tell)?;
+        let (_, stored) = stored(env, dir, report_fn)?;
         return Ok(NewCluster { stops: stored.stopped_by(stored.identity.cluster), ..made });
     }
-    let (_, mut stored) = stored(env, dir, tell)?;
+    let (_, mut stored) = stored(env, dir, report_fn)?;
     let cluster = ClusterId(env.rng.next_u64() | 1);
     let engine = if to_disk { EngineKind::Disk } else { stored.identity.engine };
     let identity = Identity { cluster, engine, ..stored.identity.clone() };
-    let map = shards::prepare(env, dir, (&stored, &identity), tell).await?;
+    let map = shards::prepare(env, dir, (&stored, &identity), report_fn).await?;
     stored.machine.settle_root(&map).map_err(unusable)?;
     let identity = Identity { shards: owners::in_identity(&map), ..identity };
-    stored.renew(env, dir, (identity, takes_over), tell).await?;
+    stored.renew(env, dir, (identity, takes_over), report_fn).await?;
     Ok(NewCluster { stops: stored.stopped_by(cluster), ..finish(env, dir)? })
 }
 
@@ -262,7 +270,11 @@ fn open_identity(env: &Env, dir: &Path) -> Result<(Identity, Box<dyn DirLock>), 
 
 /// Loads the stored state and applies the whole log, through an overlay. Also returns whether an
 /// earlier recovery is unfinished.
-fn stored(env: &Env, dir: &Path, tell: Tell<'_>) -> Result<(bool, StoredState), RecoverError> {
+fn stored(
+    env: &Env,
+    dir: &Path,
+    report_fn: ReportFn<'_>,
+) -> Result<(bool, StoredState), RecoverError> {
     let unfinished = is_recovering(env, dir)?;
     let (identity, lock) = open_identity(env, dir)?;
     if identity.node.0 == 0 && identity.lost_node.0 != 0 {
@@ -276,7 +288,7 @@ fn stored(env: &Env, dir: &Path, tell: Tell<'_>) -> Result<(bool, StoredState), 
     let above = Env { disk: Arc::new(Overlay::new(Arc::clone(&env.disk))), ..env.clone() };
     let (log, recovered) =
         Log::open(&above, &dir.join("log"), LogConfig::default()).map_err(unusable)?;
-    let mut load = |bytes, of| tell(Step::Load { bytes, of });
+    let mut load = |bytes, of| report_fn(Step::Load { bytes, of });
     let kept = stored::newest(&above, dir, identity.engine, &log, &mut load).map_err(unusable)?;
     let Some(SavedState { mark, mut machine, .. }) = kept else {
         return Err(RecoverError::Unusable(format!(
@@ -284,7 +296,7 @@ fn stored(env: &Env, dir: &Path, tell: Tell<'_>) -> Result<(bool, StoredState), 
             dir.display()
         )));
     };
-    let mut replayed = |entries, of| tell(Step::Replay { entries, of });
+    let mut replayed = |entries, of| report_fn(Step::Replay { entries, of });
     let applied = (mark.index, mark.term);
     let last = stored::replay(&log, &mut machine, applied, Index(u64::MAX - 1), &mut replayed);
     let last = last.map_err(unusable)?;
@@ -304,8 +316,8 @@ fn stored(env: &Env, dir: &Path, tell: Tell<'_>) -> Result<(bool, StoredState), 
 
 impl StoredState {
     /// Verifies every record, so that the operator does not choose a survivor with damaged data.
-    fn check(&self, tell: Tell<'_>) -> Result<Survivor, RecoverError> {
-        stored::read_all(&self.machine, &mut |records| tell(Step::Check { records }))
+    fn check(&self, report_fn: ReportFn<'_>) -> Result<Survivor, RecoverError> {
+        stored::read_all(&self.machine, &mut |records| report_fn(Step::Check { records }))
             .map_err(unusable)?;
         Ok(self.describe())
     }
@@ -345,11 +357,11 @@ impl StoredState {
         env: &Env,
         workshop: &Path,
         (mark, engine, shards): (&SnapshotMetadata, EngineKind, u16),
-        tell: Tell<'_>,
+        report_fn: ReportFn<'_>,
     ) -> Result<(), RecoverError> {
         clear(env, workshop)?;
         let (view, factory) = (self.machine.keyspace().view(), factory_of(engine));
-        let mut written = |bytes| tell(Step::Write { bytes });
+        let mut written = |bytes| report_fn(Step::Write { bytes });
         new_state::write(env, workshop, &*factory, mark.clone(), view, &mut written)
             .map_err(unusable)?;
         fresh_log::write(env, &workshop.join("log"), mark, shards).await.map_err(unusable)
@@ -362,13 +374,13 @@ impl StoredState {
         env: &Env,
         dir: &Path,
         (identity, takes_over): (Identity, bool),
-        tell: Tell<'_>,
+        report_fn: ReportFn<'_>,
     ) -> Result<(), RecoverError> {
         let (mark, workshop) = (
             self.begin_anew(identity.cluster, takes_over, env.clock.wall_ms())?,
             dir.join(WORKSHOP),
         );
-        self.write(env, &workshop, (&mark, identity.engine, identity.shards), tell).await?;
+        self.write(env, &workshop, (&mark, identity.engine, identity.shards), report_fn).await?;
         // Order matters: saving this file commits the recovery. The new states are complete, and
         // will replace the old states even after a crash.
         let identity = Identity {

@@ -44,7 +44,7 @@ pub(crate) fn newest(
     dir: &Path,
     kind: EngineKind,
     log: &Log,
-    tell: ProgressFn<'_>,
+    report_fn: ProgressFn<'_>,
 ) -> Result<Option<SavedState>, String> {
     let text = |error: &dyn std::fmt::Display| error.to_string();
     let found = if kind == EngineKind::Disk {
@@ -62,7 +62,7 @@ pub(crate) fn newest(
         let path = newest.map(|index| store.path(index));
         let read = |path: PathBuf| {
             let engine = Box::new(MemoryEngine::new());
-            read_telling(&store, &path, engine, tell).map(|restored| (path, restored))
+            read_telling(&store, &path, engine, report_fn).map(|restored| (path, restored))
         };
         path.map(read).transpose().map_err(|error| text(&error))?
     };
@@ -78,13 +78,13 @@ pub(crate) fn newest(
 /// The state is damaged or unreadable.
 pub(crate) fn read_all(
     machine: &StateMachine,
-    tell: &mut dyn FnMut(u64),
+    report_fn: &mut dyn FnMut(u64),
 ) -> Result<u64, EngineError> {
     let mut records = 0;
     machine.keyspace().view().visit(&[], &[], &mut |_, _| {
         records += 1;
         if records % RECORDS_TOLD == 0 {
-            tell(records);
+            report_fn(records);
         }
         ControlFlow::Continue(())
     })?;
@@ -122,7 +122,7 @@ pub(crate) fn replay(
     machine: &mut StateMachine,
     applied: (Index, Term),
     to: Index,
-    tell: ProgressFn<'_>,
+    report_fn: ProgressFn<'_>,
 ) -> Result<(Index, Term), String> {
     let (purged, _) = log.purged(GROUP);
     if applied.0 < purged {
@@ -137,7 +137,7 @@ pub(crate) fn replay(
     let total = to.0.saturating_sub(applied.0.next().0);
     each_entry(log, applied.0.next(), to, |entry| {
         last = (entry.index, entry.term);
-        tell(entry.index.0.saturating_sub(from.0), total);
+        report_fn(entry.index.0.saturating_sub(from.0), total);
         let entry = committed(entry, machine)?;
         machine.replay(&entry).map_err(|error| error.to_string())
     })?;

@@ -193,12 +193,16 @@ impl Session {
         let alarm = match &who {
             AuthUser::Stranger => {
                 let connections = server.shared.registry.len();
-                server.strangers.enter(&self.profile, connections, server.connections_max.get());
+                server.unauthenticated.enter(
+                    &self.profile,
+                    connections,
+                    server.connections_max.get(),
+                );
                 let alarm = self.access.alarm.take();
                 Some(alarm.unwrap_or_else(|| server.env.clock.sleep(STRANGER_TIME)))
             }
             AuthUser::Implied | AuthUser::Unlocked | AuthUser::Known(_) => {
-                server.strangers.leave(id);
+                server.unauthenticated.leave(id);
                 None
             }
         };

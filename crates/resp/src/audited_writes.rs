@@ -30,10 +30,10 @@ struct AuditedSession {
     audit: Audit,
     profile: Arc<ClientInfo>,
     /// The audit records of each request that the node has not responded to yet, oldest first.
-    unanswered: VecDeque<WriteAwaitingAudit>,
+    unanswered: VecDeque<PendingAudit>,
 }
 
-enum WriteAwaitingAudit {
+enum PendingAudit {
     Command(OpenRecord),
     Multi(Vec<OpenRecord>),
 }
@@ -65,21 +65,21 @@ fn outcome_in_transaction(answer: &Answer, at: usize) -> Outcome {
 
 impl Session for AuditedSession {
     fn submit(&mut self, call: Call<'_>) {
-        self.unanswered.push_back(WriteAwaitingAudit::Command(self.begin(call)));
+        self.unanswered.push_back(PendingAudit::Command(self.begin(call)));
         self.node.submit(call);
     }
 
     fn transact(&mut self, transaction: Transaction) {
         let records = transaction.calls.iter().map(|call| self.begin(call.as_call())).collect();
-        self.unanswered.push_back(WriteAwaitingAudit::Multi(records));
+        self.unanswered.push_back(PendingAudit::Multi(records));
         self.node.transact(transaction);
     }
 
     fn poll_answer(&mut self, cx: &mut Context<'_>) -> Poll<Answer> {
         let answer = ready!(self.node.poll_answer(cx));
         match self.unanswered.pop_front() {
-            Some(WriteAwaitingAudit::Command(record)) => record.end(Outcome::of(&answer)),
-            Some(WriteAwaitingAudit::Multi(records)) => {
+            Some(PendingAudit::Command(record)) => record.end(Outcome::of(&answer)),
+            Some(PendingAudit::Multi(records)) => {
                 for (at, record) in records.into_iter().enumerate() {
                     record.end(outcome_in_transaction(&answer, at));
                 }

@@ -16,7 +16,7 @@ use crate::registry::UnblockMode;
 use crate::replies::CommandKind;
 use crate::session::Session;
 use crate::session::offloading::CommandRewriteJob;
-use crate::session::tapping::MultiKeyBlockingCommand;
+use crate::session::tapping::MultiKeyWait;
 use crate::subscribing::SubscribeProgress;
 use crate::transaction::{ExecReplyMerger, QueuedTransaction};
 use crate::worker::{Job, PermitFuture};
@@ -66,7 +66,7 @@ pub(crate) enum StallReason {
     Waiting {
         /// Set if CLIENT UNBLOCK or the node has ended the command before its timeout.
         ended: Option<UnblockMode>,
-        multi_key: Option<Box<MultiKeyBlockingCommand>>,
+        multi_key: Option<Box<MultiKeyWait>>,
     },
     /// The next command must wait until the node has caught up with the leader (a read barrier) and
     /// has checked the client's credentials again.

@@ -31,7 +31,7 @@ enum BufferPoolPressure {
 }
 
 /// A group of consecutive commands that await the node's responses, and the group's size.
-struct InFlightCommandBytes {
+struct InFlightBytes {
     /// The sequence number of the last command.
     last: u64,
     bytes: usize,
@@ -47,7 +47,7 @@ pub(crate) struct BufferAccounting {
     submitted: usize,
     /// The memory that the node holds for the submitted commands in `groups`, including all copies.
     submitted_memory: usize,
-    groups: VecDeque<InFlightCommandBytes>,
+    groups: VecDeque<InFlightBytes>,
     /// The size of the latest submitted commands, which are still too small to be charged to the
     /// memory pool as an entry of `groups`.
     open_group: usize,
@@ -149,7 +149,7 @@ impl BufferAccounting {
             let (bytes, copies) = (std::mem::take(&mut self.open_group), copies());
             self.submitted += bytes;
             self.submitted_memory += copies * bytes;
-            self.groups.push_back(InFlightCommandBytes { last: number, bytes, copies });
+            self.groups.push_back(InFlightBytes { last: number, bytes, copies });
             self.update();
         }
     }

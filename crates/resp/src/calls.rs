@@ -191,7 +191,7 @@ impl CommandStatsTable {
     fn took(
         &self,
         of: CommandStatsIndex,
-        CommandBatchDuration { share, whole }: CommandBatchDuration,
+        BatchDuration { share, whole }: BatchDuration,
         calls: u32,
     ) {
         if let Some(tally) = self.0.get(of.0) {
@@ -252,7 +252,7 @@ impl CommandStatsTable {
 
 /// The duration of a batch of commands that completed together, and one call's share of it.
 #[derive(Clone, Copy, Debug)]
-struct CommandBatchDuration {
+struct BatchDuration {
     share: Duration,
     whole: Duration,
 }
@@ -326,7 +326,7 @@ impl LatencyMeter {
         for CompletedCalls { of, calls: count, commands } in self.answered.drain(..) {
             calls.took(
                 of,
-                CommandBatchDuration { share: each.saturating_mul(commands), whole: time },
+                BatchDuration { share: each.saturating_mul(commands), whole: time },
                 count,
             );
         }

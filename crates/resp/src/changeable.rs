@@ -7,7 +7,7 @@ use quorate_api::settings::{
 };
 
 use crate::atomic::ThreadSafeCell;
-use crate::options::ValidatedSettingChange;
+use crate::options::ValidatedChange;
 use crate::server::PerThreadServer;
 use crate::settings::KEY_EVENTS;
 
@@ -112,7 +112,7 @@ impl PerThreadServer {
         // A setting without a change function needs no action here: a fixed setting only gets here
         // with its current value, and a cluster-wide one is changed through the Raft log.
         let Some(change) = change else { return Ok(Box::new(|| ())) };
-        let ValidatedSettingChange { value, apply } = change(value)?;
+        let ValidatedChange { value, apply } = change(value)?;
         Ok(Box::new(move || {
             apply();
             let mut settings = self.settings.borrow_mut();

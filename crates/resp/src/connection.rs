@@ -24,7 +24,7 @@ use quorate_env::Stream;
 use quorate_env::clock::Sleep;
 use tokio::io::AsyncWrite;
 
-use self::departure::HalfClosedClientTracker;
+use self::departure::HalfCloseTracker;
 use self::memory::ReadAheadState;
 use crate::decode::{DecodeResult, Decoder};
 use crate::input::InputBuffer;
@@ -69,7 +69,7 @@ pub(crate) struct Connection {
     /// The last read from the socket has found no data.
     is_drained: bool,
     read_ahead: ReadAheadState,
-    departure: Option<Box<HalfClosedClientTracker>>,
+    half_close: Option<Box<HalfCloseTracker>>,
     /// Fires when it is time to check again whether the client is reading its replies.
     alarm: Option<Sleep>,
     /// Set after the write side is shut down. Limits the wait for the client to close its side.
@@ -133,7 +133,7 @@ impl Connection {
             is_broken: false,
             is_drained: false,
             read_ahead: ReadAheadState::default(),
-            departure: None,
+            half_close: None,
             alarm: None,
             linger: None,
             thrown_away: 0,
@@ -365,7 +365,7 @@ impl Connection {
         while budget.commands > 0 && self.session.is_ready() {
             (self.needed, self.is_starved) = (0, false);
             let unread = self.input.unread();
-            let decoded = self.decoder.decode(unread, &mut self.spans, self.session.trust());
+            let decoded = self.decoder.decode(unread, &mut self.spans, self.session.auth_status());
             let (length, args) = match decoded {
                 Ok(DecodeResult::Command { length }) => (length, Args::new(unread, &self.spans)),
                 Ok(DecodeResult::Inline { length }) => {

@@ -11,8 +11,8 @@ use quorate_api::limits::{
 };
 
 use crate::inline;
+use refused::DiscardProgress;
 pub use refused::ExceededLimit;
-use refused::OversizedCommandDiscard;
 
 mod refused;
 
@@ -118,7 +118,7 @@ pub struct Decoder {
     /// The arguments of the last inline command, unquoted.
     line: Vec<u8>,
     /// Set while the decoder skips the rest of an oversized command.
-    refused: Option<OversizedCommandDiscard>,
+    refused: Option<DiscardProgress>,
 }
 
 /// The result of parsing the number in a `*` or `$` header.
@@ -153,7 +153,7 @@ impl Decoder {
         &mut self,
         input: &[u8],
         spans: &mut Vec<Span>,
-        trust: AuthStatus,
+        auth_status: AuthStatus,
     ) -> Result<DecodeResult, ProtocolError> {
         if self.refused.is_some() {
             return self.throw_away(input);
@@ -181,12 +181,12 @@ impl Decoder {
             if count > ARGS_MAX {
                 return Err(ProtocolError::MultibulkLength);
             }
-            if trust == AuthStatus::Stranger && count > STRANGER_ARGS_MAX {
+            if auth_status == AuthStatus::Stranger && count > STRANGER_ARGS_MAX {
                 return Err(ProtocolError::StrangerMultibulk);
             }
             (self.missing, self.at) = (count, next);
         }
-        self.decode_arguments(input, spans, trust)
+        self.decode_arguments(input, spans, auth_status)
     }
 
     /// Decodes the remaining arguments of a multibulk request whose count has been parsed.
@@ -194,7 +194,7 @@ impl Decoder {
         &mut self,
         input: &[u8],
         spans: &mut Vec<Span>,
-        trust: AuthStatus,
+        auth_status: AuthStatus,
     ) -> Result<DecodeResult, ProtocolError> {
         while self.missing > 0 {
             match input.get(self.at) {
@@ -213,7 +213,7 @@ impl Decoder {
             if bytes > REFUSED_BYTES_MAX {
                 return Err(ProtocolError::BulkLength);
             }
-            if trust == AuthStatus::Stranger && bytes > STRANGER_BULK_BYTES_MAX {
+            if auth_status == AuthStatus::Stranger && bytes > STRANGER_BULK_BYTES_MAX {
                 return Err(ProtocolError::StrangerBulk);
             }
             let end = start + bytes;

@@ -67,7 +67,7 @@ enum PreWriteSocketCheck {
 
 /// The state of a connection's blocking pops.
 #[derive(Default)]
-pub(crate) struct BlockingPopDeliveryState {
+pub(crate) struct PopDelivery {
     undelivered: UndeliveredPops,
     submitted_at: Mono,
     step: PreWriteSocketCheck,
@@ -75,7 +75,7 @@ pub(crate) struct BlockingPopDeliveryState {
     is_half_closed: bool,
 }
 
-impl BlockingPopDeliveryState {
+impl PopDelivery {
     /// Returns whether the output may be written without first checking the client's socket.
     pub(crate) fn is_idle(&self) -> bool {
         matches!(self.step, PreWriteSocketCheck::Nothing)

@@ -12,7 +12,7 @@ use quorate_env::Mono;
 use crate::access::AuthState;
 use crate::atomic::ThreadSafeCell;
 use crate::diagnostics::REDACTED;
-use crate::diagnostics::sight::{DiagnosticsViewPermissions, HIDDEN_ADDR, SensitiveDataCategory};
+use crate::diagnostics::sight::{DataCategory, HIDDEN_ADDR, ViewPermissions};
 use crate::server::PerThreadServer;
 
 /// The default number of ACL LOG entries, as in Redis.
@@ -76,15 +76,15 @@ pub(crate) struct Denial {
 }
 
 impl Denial {
-    fn shows_object(&self, reader: &AuthState, sight: DiagnosticsViewPermissions) -> bool {
+    fn shows_object(&self, reader: &AuthState, view_permissions: ViewPermissions) -> bool {
         match self.reason {
             DenialReason::Auth | DenialReason::Command => true,
             DenialReason::Key if self.is_versioned => {
-                sight.has(SensitiveDataCategory::VersionedKeys)
+                view_permissions.has(DataCategory::VersionedKeys)
             }
             DenialReason::Key => reader.may_know(&self.object),
             DenialReason::Channel => {
-                sight.has(SensitiveDataCategory::ChannelNames) || reader.may_reach(&self.object)
+                view_permissions.has(DataCategory::ChannelNames) || reader.may_reach(&self.object)
             }
         }
     }
@@ -171,7 +171,7 @@ impl AclLog {
 
     /// Builds the ACL LOG reply from the newest `count` rows, redacting names hidden from `reader`.
     pub(crate) fn tell(&self, count: usize, now: Mono, reader: &AuthState) -> Reply {
-        let (sight, own) = (DiagnosticsViewPermissions::of(reader), reader.name());
+        let (view_permissions, own) = (ViewPermissions::of(reader), reader.name());
         let name = |name: &Bytes, is_shown| Reply::bulk(if is_shown { name } else { REDACTED });
         let field = |name: &str, value: Reply| (Reply::bulk(name.as_bytes()), value);
         let text = |text: &str| Reply::bulk(text.as_bytes());
@@ -179,18 +179,21 @@ impl AclLog {
         let one = |row: &AclLogEntry| {
             let last = &row.last;
             let is_own = last.user == own;
-            let client = match sight.has(SensitiveDataCategory::Clients) {
-                true => sight.client_line(last.client.clone(), &own),
+            let client = match view_permissions.has(DataCategory::Clients) {
+                true => view_permissions.client_line(last.client.clone(), &own),
                 false => format!("addr={HIDDEN_ADDR}"),
             };
             Reply::Map(vec![
                 field("count", Reply::Int(row.count)),
                 field("reason", text(last.reason.word())),
                 field("context", text(last.context)),
-                field("object", name(&last.object, is_own || last.shows_object(reader, sight))),
+                field(
+                    "object",
+                    name(&last.object, is_own || last.shows_object(reader, view_permissions)),
+                ),
                 field(
                     "username",
-                    name(&last.user, is_own || sight.has(SensitiveDataCategory::Users)),
+                    name(&last.user, is_own || view_permissions.has(DataCategory::Users)),
                 ),
                 field("age-seconds", Reply::Double(now.since(last.at).as_secs_f64())),
                 field("client-info", text(&client)),

@@ -47,16 +47,16 @@ pub trait ConnectionThreadApi {
 type ConnectionHandoff = (Box<MigratingConnection>, oneshot::Sender<Box<MigratingConnection>>);
 
 /// The main thread's handle to a connection thread.
-pub(crate) struct ConnectionThreadHandle {
+pub(crate) struct ThreadHandle {
     /// Sends connections to the thread. The queue holds at most one entry per open connection.
     arrivals: mpsc::UnboundedSender<ConnectionHandoff>,
     pub(crate) connections: Cell<usize>,
 }
 
 /// Everything that a connection thread needs from the main thread's server.
-pub struct ConnectionThreadContext {
+pub struct ThreadContext {
     arrivals: mpsc::UnboundedReceiver<ConnectionHandoff>,
-    controls: watch::Receiver<MainThreadSnapshot>,
+    main_snapshot: watch::Receiver<MainThreadSnapshot>,
     shared: Arc<CrossThreadState>,
     is_unlocked: bool,
     password: Option<String>,
@@ -65,7 +65,7 @@ pub struct ConnectionThreadContext {
     consistency: Consistency,
 }
 
-impl std::fmt::Debug for ConnectionThreadContext {
+impl std::fmt::Debug for ThreadContext {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str("Front")
     }
@@ -79,20 +79,20 @@ impl PerThreadServer {
     }
 
     /// Adds a connection thread. `start` must spawn a thread that calls
-    /// [`ConnectionThreadContext::run`].
+    /// [`ThreadContext::run`].
     ///
     /// # Errors
     /// Returns the error of `start`. The server then continues without that thread.
     pub fn add_front<E>(
         &self,
-        start: impl FnOnce(ConnectionThreadContext) -> Result<(), E>,
+        start: impl FnOnce(ThreadContext) -> Result<(), E>,
     ) -> Result<(), E> {
         let (sender, arrivals) = mpsc::unbounded_channel();
-        let mut controls = self.shared.controls.subscribe();
-        controls.mark_changed();
-        start(ConnectionThreadContext {
+        let mut main_snapshot = self.shared.main_snapshot.subscribe();
+        main_snapshot.mark_changed();
+        start(ThreadContext {
             arrivals,
-            controls,
+            main_snapshot,
             shared: Arc::clone(&self.shared),
             is_unlocked: self.logins.is_unlocked(),
             password: self.password.clone(),
@@ -100,7 +100,7 @@ impl PerThreadServer {
             tap: self.tap.clone(),
             consistency: self.consistency,
         })?;
-        let handle = ConnectionThreadHandle { arrivals: sender, connections: Cell::new(0) };
+        let handle = ThreadHandle { arrivals: sender, connections: Cell::new(0) };
         self.fronts.borrow_mut().push(Rc::new(handle));
         Ok(())
     }
@@ -129,19 +129,27 @@ impl PerThreadServer {
     }
 }
 
-impl ConnectionThreadContext {
+impl ThreadContext {
     /// Serves connections on the calling thread until the main thread's server is dropped. Calls
     /// `connect` when the first connection arrives, so that an unused thread costs nothing.
     pub async fn run(self, env: Env, connect: impl FnOnce() -> Box<dyn ConnectionThreadApi>) {
-        let Self { mut arrivals, controls, shared, is_unlocked, password, audit, tap, consistency } =
-            self;
+        let Self {
+            mut arrivals,
+            main_snapshot,
+            shared,
+            is_unlocked,
+            password,
+            audit,
+            tap,
+            consistency,
+        } = self;
         let Some(arrival) = arrivals.recv().await else { return };
         let options =
             Options { password, is_unlocked, audit, tap, consistency, ..Options::default() };
         let thread = ThreadRole::Front {
             api: connect(),
-            changes: RefCell::new(controls),
-            controls: RefCell::default(),
+            changes: RefCell::new(main_snapshot),
+            main_snapshot: RefCell::default(),
         };
         let server =
             PerThreadServer::on_thread(thread, shared, String::new(), env.clone(), options);
@@ -168,7 +176,7 @@ async fn serve(server: Rc<PerThreadServer>, (detached, main_thread): ConnectionH
     let node = audited_writes::open(&server, &detached.profile);
     let mut connection = Connection::attach(Rc::clone(&server), *detached, node);
     let end = poll_fn(|cx| connection.poll(cx)).await;
-    server.strangers.leave(connection.session.profile.id);
+    server.unauthenticated.leave(connection.session.profile.id);
     // Order matters: report this thread's counters before the connection returns to the main
     // thread. If the client's next command is INFO, the reply must include them.
     server.report_counters();

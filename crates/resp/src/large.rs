@@ -57,7 +57,7 @@ type AppendBytesFn = fn(&mut Vec<u8>, &[u8]);
 
 /// A reply that is encoded piece by piece.
 #[derive(Debug)]
-pub(crate) struct IncrementalReplyEncoder {
+pub(crate) struct ChunkedEncoder {
     protocol: Protocol,
     /// The stack of partly encoded aggregates, outermost first, each with the number of elements
     /// taken from it.
@@ -73,7 +73,7 @@ pub(crate) struct IncrementalReplyEncoder {
     items: usize,
 }
 
-impl IncrementalReplyEncoder {
+impl ChunkedEncoder {
     /// Prepares `reply` for encoding in chunks.
     pub(crate) fn new(protocol: Protocol, reply: Reply, shape: MapEncoding) -> Self {
         let mut head = Vec::new();
@@ -179,16 +179,14 @@ mod tests {
             let mut expected = Vec::new();
             encode::put(&mut expected, protocol, &reply);
             for bytes in [1, 7, 1000, 1 << 20] {
-                let all = sent(
-                    IncrementalReplyEncoder::new(protocol, reply.clone(), MapEncoding::AsItIs),
-                    bytes,
-                );
+                let all =
+                    sent(ChunkedEncoder::new(protocol, reply.clone(), MapEncoding::AsItIs), bytes);
                 assert!(all == expected, "{protocol:?}, pieces of {bytes} bytes");
             }
         }
     }
 
-    fn sent(mut large: IncrementalReplyEncoder, bytes: usize) -> Vec<u8> {
+    fn sent(mut large: ChunkedEncoder, bytes: usize) -> Vec<u8> {
         let (mut all, mut goes_on) = (Vec::new(), true);
         while goes_on {
             let mut piece = Vec::new();
@@ -205,9 +203,6 @@ mod tests {
         let lists = (0..3).map(|n| Reply::Array(vec![Reply::Int(n), Reply::Nil]));
         let mut whole = Vec::new();
         encode::put(&mut whole, Protocol::Resp3, &Reply::Array(lists.collect()));
-        assert_eq!(
-            sent(IncrementalReplyEncoder::new(Protocol::Resp3, map, MapEncoding::Lists), 5),
-            whole
-        );
+        assert_eq!(sent(ChunkedEncoder::new(Protocol::Resp3, map, MapEncoding::Lists), 5), whole);
     }
 }

@@ -59,7 +59,7 @@ pub use commands::save::{SaveOptions, StoreDump};
 pub use commands::save_rules::SaveRules;
 pub use diagnostics::secrets_from;
 pub use documentation::commands_markdown;
-pub use fronts::{ConnectionThreadApi, ConnectionThreadContext};
+pub use fronts::{ConnectionThreadApi, ThreadContext};
 pub use inline::words_of;
 pub use options::{ConfigParameter, Options};
 pub use serve::{serve, serve_caller, turn_away};

@@ -14,10 +14,10 @@ use quorate_env::net::Certificate;
 
 /// Validates a setting's new value without changing anything. An error describes the valid values
 /// (`argument must be a memory value`).
-pub(crate) type ValidateSettingFn = Rc<dyn Fn(&str) -> Result<ValidatedSettingChange, String>>;
+pub(crate) type ValidateSettingFn = Rc<dyn Fn(&str) -> Result<ValidatedChange, String>>;
 
 /// A validated change of one setting, which can no longer fail.
-pub(crate) struct ValidatedSettingChange {
+pub(crate) struct ValidatedChange {
     /// The new value, as CONFIG GET will show it.
     pub(crate) value: String,
     pub(crate) apply: Box<dyn FnOnce()>,
@@ -58,9 +58,9 @@ impl ConfigParameter {
         apply: impl Fn(T) + 'static,
     ) -> Self {
         let apply = Rc::new(apply);
-        let validate = move |text: &str| -> Result<ValidatedSettingChange, String> {
+        let validate = move |text: &str| -> Result<ValidatedChange, String> {
             let (parsed, apply) = (parse(text)?, Rc::clone(&apply));
-            Ok(ValidatedSettingChange {
+            Ok(ValidatedChange {
                 value: parsed.to_string(),
                 apply: Box::new(move || apply(parsed)),
             })

@@ -14,7 +14,7 @@ use quorate_api::limits::UNREAD_BYTES_FREE;
 use quorate_env::Stream;
 use tokio::io::AsyncWrite;
 
-use crate::large::IncrementalReplyEncoder;
+use crate::large::ChunkedEncoder;
 use crate::server::{BUFFER_BYTES, BUFFER_KEPT_BYTES_MAX, PerThreadServer};
 
 /// Once the buffer for new replies reaches this size, it is queued as a chunk, and a new buffer is
@@ -47,7 +47,7 @@ enum OutputChunk {
     Shared(Bytes),
     /// A reply that is encoded when it reaches the front of the queue, and its estimated remaining
     /// size.
-    Large(Box<IncrementalReplyEncoder>, usize),
+    Large(Box<ChunkedEncoder>, usize),
     /// Marks the end of a blocking pop's reply, and holds the popped elements. While the marker is
     /// queued, the client cannot have received the whole reply, so a disconnect can undo the pop.
     Popped(Box<Popped>),
@@ -184,7 +184,7 @@ impl OutputBuffer {
     }
 
     /// Appends a reply of `bytes` at most, to be encoded as the client reads it.
-    pub(crate) fn put_large(&mut self, reply: IncrementalReplyEncoder, bytes: usize) {
+    pub(crate) fn put_large(&mut self, reply: ChunkedEncoder, bytes: usize) {
         if !self.last.is_empty() {
             self.begin_piece();
         }

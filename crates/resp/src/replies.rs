@@ -22,7 +22,7 @@ use crate::buffers::BufferAccounting;
 use crate::calls::CommandStatsIndex;
 use crate::commands::acl::set_user::PendingSetUser;
 use crate::encode::{self, Protocol};
-use crate::large::{IncrementalReplyEncoder, MapEncoding};
+use crate::large::{ChunkedEncoder, MapEncoding};
 use crate::output::{MigratingOutputBuffer, OutputBuffer};
 use crate::server::PerThreadServer;
 use crate::subscriptions::Subscriptions;
@@ -53,7 +53,7 @@ impl CommandKind {
 
 /// How the connection handles a pending response from the node.
 #[derive(Debug)]
-pub(crate) enum PendingResponseHandling {
+pub(crate) enum ResponseAction {
     /// The connection sends the node's response to the client, with no special handling.
     Sent(CommandStatsIndex, CommandKind),
     /// The response is discarded because of CLIENT REPLY.
@@ -75,7 +75,7 @@ pub(crate) enum PendingResponseHandling {
     /// `record`.
     Change { of: CommandStatsIndex, record: OpenRecord, muted: bool },
     /// The response to a separate check that some watched keys are unchanged. If the check has
-    /// failed, so does the EXEC of the next [`PendingResponseHandling::Multi`].
+    /// failed, so does the EXEC of the next [`ResponseAction::Multi`].
     WatchCheck,
     /// The response to a transaction, into which the replies of local commands are merged.
     Multi { splice: ExecReplyMerger, due: CommandKind, muted: bool },
@@ -94,11 +94,11 @@ enum ReplySlot {
     /// each response to the client with no special handling. The `usize` is the number of calls.
     Sent(CommandStatsIndex, CommandKind, usize),
     /// A pending response from the node that needs further processing.
-    Other(PendingResponseHandling),
+    Other(ResponseAction),
     /// Encoded replies that the front-end has produced itself, waiting behind earlier replies.
     Local(Vec<u8>),
     /// A large reply that the front-end has produced itself, and its estimated size in bytes.
-    Large(Box<IncrementalReplyEncoder>, usize),
+    Large(Box<ChunkedEncoder>, usize),
     /// A pub/sub message that the connection publishes when all earlier commands are answered.
     Message(Box<DeferredPublish>),
     /// A future that produces the reply to a command, such as PUBLISH or CLIENT KILL, that is not
@@ -263,7 +263,7 @@ impl ReplyQueue {
     }
 
     /// Queues a slot for a response from the node that is handled as `awaited` specifies.
-    pub(crate) fn await_other(&mut self, awaited: PendingResponseHandling) {
+    pub(crate) fn await_other(&mut self, awaited: ResponseAction) {
         self.asked += 1;
         self.awaited += 1;
         self.slots.push_back(ReplySlot::Other(awaited));
@@ -279,7 +279,7 @@ impl ReplyQueue {
         if self.slots.is_empty() {
             return self.put_large(reply, MapEncoding::AsItIs, bytes);
         }
-        let reply = IncrementalReplyEncoder::new(self.protocol, reply, MapEncoding::AsItIs);
+        let reply = ChunkedEncoder::new(self.protocol, reply, MapEncoding::AsItIs);
         self.slots.push_back(ReplySlot::Large(Box::new(reply), bytes));
         self.slot_bytes += bytes;
         self.weigh();
@@ -371,7 +371,7 @@ impl ReplyQueue {
     }
 
     /// Returns how the next response must be handled, or `None` if it needs no special handling.
-    pub(crate) fn next_other(&mut self) -> Option<&mut PendingResponseHandling> {
+    pub(crate) fn next_other(&mut self) -> Option<&mut ResponseAction> {
         if let Some(ReplySlot::Other(awaited)) = self.slots.front_mut() {
             Some(awaited)
         } else {
@@ -384,13 +384,13 @@ impl ReplyQueue {
     /// # Panics
     /// Panics if the first slot is not waiting for the node: see [`ReplyQueue::next`].
     #[inline]
-    pub(crate) fn take_awaited(&mut self) -> PendingResponseHandling {
+    pub(crate) fn take_awaited(&mut self) -> ResponseAction {
         self.taken += 1;
         match self.slots.front_mut() {
             Some(ReplySlot::Sent(of, due, count)) if *count > 1 => {
                 *count -= 1;
                 self.awaited -= due.count();
-                return PendingResponseHandling::Sent(*of, *due);
+                return ResponseAction::Sent(*of, *due);
             }
             _ => {}
         }
@@ -401,7 +401,7 @@ impl ReplyQueue {
             }
             Some(ReplySlot::Sent(of, due, _)) => {
                 self.awaited -= due.count();
-                PendingResponseHandling::Sent(of, due)
+                ResponseAction::Sent(of, due)
             }
             _ => unreachable!("an answer that nobody awaits"),
         }
@@ -464,7 +464,7 @@ impl ReplyQueue {
 
     /// Appends a reply of `bytes` at most, to be encoded as the client reads it.
     pub(crate) fn put_large(&mut self, reply: Reply, shape: MapEncoding, bytes: usize) {
-        let reply = IncrementalReplyEncoder::new(self.protocol, reply, shape);
+        let reply = ChunkedEncoder::new(self.protocol, reply, shape);
         self.output.put_large(reply, bytes);
         self.weigh();
     }

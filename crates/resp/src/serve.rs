@@ -30,7 +30,7 @@ struct ClientRegistryGuard<'a> {
 impl Drop for ClientRegistryGuard<'_> {
     fn drop(&mut self) {
         self.server.shared.registry.leave(self.id);
-        self.server.strangers.leave(self.id);
+        self.server.unauthenticated.leave(self.id);
         self.server.redirected.borrow_mut().remove(&self.id);
     }
 }

@@ -25,7 +25,7 @@ use crate::denials::AclLog;
 use crate::diagnostics::Diagnostics;
 use crate::diagnostics::hot_keys::HotKeySampler;
 use crate::fronts::sharing::MainThreadSnapshot;
-use crate::fronts::{ConnectionThreadApi, ConnectionThreadHandle};
+use crate::fronts::{ConnectionThreadApi, ThreadHandle};
 use crate::options::{CertificateProvider, ConfigParameter, Options, RaiseFileLimit};
 use crate::registry::ClientRegistry;
 pub use crate::serve::{serve, turn_away};
@@ -56,7 +56,7 @@ pub(crate) struct CrossThreadState {
     /// The number of closed connections whose undelivered popped elements are still being put back
     /// into their keys.
     pub(crate) reclaiming: AtomicUsize,
-    pub(crate) controls: watch::Sender<MainThreadSnapshot>,
+    pub(crate) main_snapshot: watch::Sender<MainThreadSnapshot>,
     /// The counters that connection threads have reported and the main thread has not collected
     /// yet.
     pub(crate) front_counters: Mutex<Counters>,
@@ -70,7 +70,7 @@ pub(crate) enum ThreadRole {
         changes: RefCell<watch::Receiver<MainThreadSnapshot>>,
         /// The main thread's ACL users and settings, as this thread last applied them from
         /// `changes`.
-        controls: RefCell<MainThreadSnapshot>,
+        main_snapshot: RefCell<MainThreadSnapshot>,
     },
 }
 
@@ -81,7 +81,7 @@ pub struct PerThreadServer {
     pub(crate) shared: Arc<CrossThreadState>,
     pub(crate) is_sharded: Cell<bool>,
     /// The connection threads to which the main thread sends busy connections.
-    pub(crate) fronts: RefCell<Vec<Rc<ConnectionThreadHandle>>>,
+    pub(crate) fronts: RefCell<Vec<Rc<ThreadHandle>>>,
     /// How many times connections have moved between the main thread and a connection thread.
     pub(crate) moves: Cell<u64>,
     /// The node's pub/sub service, cached once the node has loaded its data.
@@ -99,7 +99,7 @@ pub struct PerThreadServer {
     pub(crate) tap: quorate_api::traffic::Tap,
     /// The node's default consistency level for reads.
     pub(crate) consistency: Consistency,
-    pub(crate) strangers: UnauthenticatedClients,
+    pub(crate) unauthenticated: UnauthenticatedClients,
     me: Weak<Self>,
     pub(crate) version: String,
     pub(crate) master_name: String,
@@ -187,7 +187,7 @@ impl PerThreadServer {
             channels: OnceCell::new(),
             roster: OnceCell::new(),
             users_version: Cell::new(1),
-            strangers: UnauthenticatedClients::default(),
+            unauthenticated: UnauthenticatedClients::default(),
             run_id,
             started_ms: env.clock.wall_ms(),
             counters: Counters::default(),
@@ -341,7 +341,9 @@ impl PerThreadServer {
     /// Returns this node's current view of the ACL users.
     pub(crate) fn users(&self) -> Arc<Users> {
         match (&self.thread, self.roster.get()) {
-            (ThreadRole::Front { controls, .. }, _) => Arc::clone(&controls.borrow().users),
+            (ThreadRole::Front { main_snapshot, .. }, _) => {
+                Arc::clone(&main_snapshot.borrow().users)
+            }
             (ThreadRole::Main(_), Some(roster)) => roster.users(),
             (ThreadRole::Main(api), None) => api.roster().users(),
         }

@@ -24,11 +24,11 @@ use crate::calls::{CommandStatsIndex, LatencyMeter};
 use crate::commands::sync::state::SyncOptions;
 use crate::confirmation::unconfirmed::UnconfirmedLogin;
 use crate::decode::AuthStatus;
-use crate::delivery::BlockingPopDeliveryState;
+use crate::delivery::PopDelivery;
 use crate::diagnostics::monitors::MonitorFeed;
 use crate::diagnostics::unanswered::InFlightCommands;
 use crate::encode::Protocol;
-use crate::fronts::placement::ThreadMigrationHeuristic;
+use crate::fronts::placement::MigrationPolicy;
 use crate::registry::ClientInfo;
 use crate::replies::ReplyQueue;
 use crate::server::PerThreadServer;
@@ -71,7 +71,7 @@ pub(crate) struct Session {
     pub(crate) replies: ReplyQueue,
     /// The worker thread's running job, if any, that converts the node's next large response into a
     /// reply and computes the reply's encoded size.
-    pub(crate) preparing: Option<Job<offloading::ResponseWithSize>>,
+    pub(crate) preparing: Option<Job<offloading::SizedResponse>>,
     /// The encoded size of the current response, if the worker thread has measured it.
     measured_bytes: Option<usize>,
     /// The bytes of commands, such as RESTORE, that this poll of the connection has rewritten into
@@ -116,12 +116,12 @@ pub(crate) struct Session {
     pub(crate) sync_options: SyncOptions,
     /// Why no command may be executed at the moment.
     pub(crate) blocked: StallReason,
-    pub(crate) delivery: BlockingPopDeliveryState,
+    pub(crate) delivery: PopDelivery,
     /// The connection executes no more commands, and closes after sending the pending replies.
     pub(crate) ending: bool,
     /// The timer for the idle timeout, and the limit in seconds for which it was set.
     pub(crate) idle_alarm: Option<(Sleep, usize)>,
-    pub(crate) placement: ThreadMigrationHeuristic,
+    pub(crate) placement: MigrationPolicy,
 }
 
 impl Session {
@@ -160,17 +160,17 @@ impl Session {
             consistency: None,
             sync_options: SyncOptions::default(),
             blocked: StallReason::No,
-            delivery: BlockingPopDeliveryState::default(),
+            delivery: PopDelivery::default(),
             ending: false,
             idle_alarm: None,
-            placement: ThreadMigrationHeuristic::default(),
+            placement: MigrationPolicy::default(),
             server,
             profile,
         }
     }
 
     /// Returns whether the client is authenticated, which determines the decoder's size limits.
-    pub(crate) fn trust(&self) -> AuthStatus {
+    pub(crate) fn auth_status(&self) -> AuthStatus {
         if self.access.is_known() { AuthStatus::Known } else { AuthStatus::Stranger }
     }
 

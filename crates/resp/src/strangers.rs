@@ -26,11 +26,11 @@ impl UnauthenticatedClients {
         connections: usize,
         connections_max: usize,
     ) {
-        let mut strangers = self.0.borrow_mut();
-        drop(strangers.insert(profile.id, Arc::clone(profile)));
+        let mut unauthenticated = self.0.borrow_mut();
+        drop(unauthenticated.insert(profile.id, Arc::clone(profile)));
         if connections >= connections_max
-            && strangers.len() > (connections_max / SHARE).max(1)
-            && let Some((_, oldest)) = strangers.pop_first()
+            && unauthenticated.len() > (connections_max / SHARE).max(1)
+            && let Some((_, oldest)) = unauthenticated.pop_first()
         {
             tracing::debug!(addr = %oldest.addr, "closed: too many clients have not logged in");
             oldest.kill();
@@ -52,19 +52,20 @@ mod tests {
 
     #[test]
     fn the_oldest_stranger_makes_space_only_at_the_connection_limit() {
-        let (registry, strangers) = (ClientRegistry::default(), UnauthenticatedClients::default());
+        let (registry, unauthenticated) =
+            (ClientRegistry::default(), UnauthenticatedClients::default());
         let enter = |connections| {
             let profile = registry.enter(String::new(), String::new(), Mono(Duration::ZERO));
-            strangers.enter(&profile, connections, 8);
+            unauthenticated.enter(&profile, connections, 8);
             profile
         };
         let mut all = Vec::from_iter((1..8).map(enter));
         assert!(all.iter().all(|profile| !profile.is_killed()));
-        strangers.leave(all[0].id);
+        unauthenticated.leave(all[0].id);
         all.push(enter(8));
         assert_eq!(Vec::from_iter((0..8).filter(|at| all[*at].is_killed())), [1]);
 
-        all.iter().for_each(|profile| strangers.leave(profile.id));
+        all.iter().for_each(|profile| unauthenticated.leave(profile.id));
         assert!(!enter(8).is_killed(), "the last connection can log in");
     }
 }

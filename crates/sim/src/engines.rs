@@ -57,7 +57,7 @@ pub struct WaitingFactory {
 
 impl fmt::Debug for WaitingFactory {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("WaitingFactory")
+        f.write_str("SimEngineFactory")
     }
 }
 

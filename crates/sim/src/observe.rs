@@ -112,7 +112,7 @@ struct Checks {
 
 impl fmt::Debug for Watch {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Watch")
+        f.write_str("RunObserver")
     }
 }
 

@@ -107,7 +107,7 @@ impl Now {
 
 impl fmt::Debug for Now {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Now({})", self.get())
+        write!(f, "TrueClock({})", self.get())
     }
 }
 

@@ -10,11 +10,11 @@ use rustls::{ServerConfig, ServerConnection};
 
 use crate::error::TlsError;
 use crate::files::Files;
-use crate::handshake::{Handshakes, Shared, locked, shake};
+use crate::handshake::{HandshakeWorker, Shared, locked, shake};
 use crate::reasons::failed;
 use crate::stream::TlsStream;
 use crate::user::UserField;
-use crate::watched::Watched;
+use crate::watched::WatchedFiles;
 
 /// The configuration for clients, and the certificates in it.
 type ServerIdentity = (Arc<ServerConfig>, Vec<Certificate>);
@@ -24,7 +24,7 @@ type ServerIdentity = (Arc<ServerConfig>, Vec<Certificate>);
 pub struct Acceptor {
     /// The current configuration. Each handshake locks it briefly, but commands never do.
     current: Shared<ServerIdentity>,
-    handshakes: Handshakes,
+    handshakes: HandshakeWorker,
     user: Option<UserField>,
     clock: Arc<dyn Clock>,
     /// Limits warnings about refused clients.
@@ -38,16 +38,16 @@ impl std::fmt::Debug for Acceptor {
 }
 
 impl Acceptor {
-    /// Reads `files`. [`Watched::renew`] will then watch them.
+    /// Reads `files`. [`WatchedFiles::renew`] will then watch them.
     ///
     /// # Errors
     /// Returns a [`TlsError`] if a certificate or key file is unreadable or invalid.
-    pub fn new(env: &Env, files: Files) -> Result<(Self, Watched), TlsError> {
+    pub fn new(env: &Env, files: Files) -> Result<(Self, WatchedFiles), TlsError> {
         let user = files.clients.as_ref().and_then(|clients| clients.user);
-        let (current, watched) = Watched::new(files.paths(), move |contents| {
+        let (current, watched) = WatchedFiles::new(files.paths(), move |contents| {
             Ok((files.server(contents)?, files.certificates(contents)?))
         })?;
-        let handshakes = Handshakes::new(env.tasks.background_lane("tls-handshakes"));
+        let handshakes = HandshakeWorker::new(env.tasks.background_lane("tls-handshakes"));
         let (clock, refused) = (Arc::clone(&env.clock), Arc::default());
         Ok((Self { current, handshakes, user, clock, refused }, watched))
     }

@@ -16,14 +16,14 @@ use crate::pair::Pair;
 use crate::pem::read;
 use crate::reasons::{NO_TLS, explain, failed};
 use crate::stream::TlsStream;
-use crate::verifier::Server;
-use crate::wire::Wire;
+use crate::verifier::ServerVerifier;
+use crate::wire::Transport;
 
 /// Connects to servers with a certificate from a trusted CA.
 #[derive(Clone, Debug)]
 pub struct Connector {
     config: Arc<ClientConfig>,
-    verifier: Server,
+    verifier: ServerVerifier,
     name: Option<String>,
     /// The only address whose certificate must contain `name`, or `None` for all addresses.
     named_addr: Option<String>,
@@ -43,7 +43,7 @@ impl Connector {
             None => trusting(of_this_machine()?),
         };
         let algorithms = provider.signature_verification_algorithms;
-        let verifier = Server { trust, algorithms, second_name: None };
+        let verifier = ServerVerifier { trust, algorithms, second_name: None };
         let config = ClientConfig::builder_with_provider(Arc::clone(&provider));
         let config = config.with_safe_default_protocol_versions();
         let config = config
@@ -87,7 +87,8 @@ impl Connector {
         if self.named_addr.as_ref().is_none_or(|named| named == addr) {
             return Arc::clone(&self.config);
         }
-        let verifier = Server { second_name: server_name(host).ok(), ..self.verifier.clone() };
+        let verifier =
+            ServerVerifier { second_name: server_name(host).ok(), ..self.verifier.clone() };
         let mut config = ClientConfig::clone(&self.config);
         config.dangerous().set_certificate_verifier(Arc::new(verifier));
         Arc::new(config)
@@ -107,7 +108,7 @@ impl Connector {
         let host = host.trim_start_matches('[').trim_end_matches(']');
         let name = server_name(self.name.as_deref().unwrap_or(host))?;
         let tls = ClientConnection::new(self.config_for(addr, host), name).map_err(failed)?;
-        let (mut tls, mut wire) = (Box::new(Connection::from(tls)), Wire::new(stream));
+        let (mut tls, mut wire) = (Box::new(Connection::from(tls)), Transport::new(stream));
         poll_fn(|cx| wire.poll_send(cx, &mut tls)).await?;
         while tls.is_handshaking() {
             if poll_fn(|cx| wire.poll_receive(cx, &mut tls)).await? == 0 {
@@ -142,18 +143,18 @@ fn of_this_machine() -> Result<RootCertStore, TlsError> {
 }
 
 /// A network that uses TLS for outgoing connections.
-pub struct Secured {
+pub struct TlsDialer {
     net: Arc<dyn Net>,
     connector: Connector,
 }
 
-impl std::fmt::Debug for Secured {
+impl std::fmt::Debug for TlsDialer {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("Secured")
+        f.write_str("TlsDialer")
     }
 }
 
-impl Secured {
+impl TlsDialer {
     /// Creates a network that connects through `net`, and then performs the handshake with
     /// `connector`.
     pub fn new(net: Arc<dyn Net>, connector: Connector) -> Self {
@@ -161,7 +162,7 @@ impl Secured {
     }
 }
 
-impl Net for Secured {
+impl Net for TlsDialer {
     fn listen(&self, addr: &str) -> io::Result<Box<dyn Listener>> {
         self.net.listen(addr)
     }

@@ -14,11 +14,11 @@ use rustls::{RootCertStore, ServerConfig};
 use crate::error::TlsError;
 use crate::pair::Pair;
 use crate::reasons::explain;
-use crate::revoked::Revoked;
-use crate::trust::Trust;
+use crate::revoked::RevokedCerts;
+use crate::trust::TrustStore;
 use crate::user::UserField;
 use crate::watched::Contents;
-use crate::x509::Fields;
+use crate::x509::CertFields;
 use crate::{names, pem, verifier};
 
 /// The configuration for verifying client certificates.
@@ -96,9 +96,9 @@ impl Files {
             Some(clients) => {
                 let text = next();
                 let trust = read_trust(&clients.authorities, text)?;
-                let mut verifier = verifier::Client::new(&provider, trust.clone())?;
+                let mut verifier = verifier::ClientVerifier::new(&provider, trust.clone())?;
                 if let Some(path) = &clients.revoked {
-                    verifier.revoked = Revoked::read(path, next(), &trust)?;
+                    verifier.revoked = RevokedCerts::read(path, next(), &trust)?;
                     verifier.revoked.distrust(&certificates(&clients.authorities, text)?, &trust);
                 }
                 verifier.is_optional = clients.optional;
@@ -112,7 +112,7 @@ impl Files {
             reason: explain(&error),
         })?;
         let config = config.with_client_cert_verifier(verifier);
-        let mut config = config.with_cert_resolver(Arc::new(ByName(keys)));
+        let mut config = config.with_cert_resolver(Arc::new(SniResolver(keys)));
         config.alpn_protocols = APPLICATION_PROTOCOLS.map(|name| name.as_bytes().to_vec()).into();
         Ok(Arc::new(config))
     }
@@ -140,12 +140,12 @@ fn certificates(path: &Path, text: &[u8]) -> Result<Vec<CertificateDer<'static>>
 pub(crate) fn certificate(path: &Path, text: &[u8]) -> Result<Option<Certificate>, TlsError> {
     let chain = certificates(path, text)?;
     let names = chain.first().map(names::hosts).unwrap_or_default();
-    let ends = chain.iter().filter_map(|one| Some(Fields::parse(one)?.expires_s)).min();
+    let ends = chain.iter().filter_map(|one| Some(CertFields::parse(one)?.expires_s)).min();
     Ok(ends.map(|expires_s| Certificate { file: path.display().to_string(), expires_s, names }))
 }
 
 /// The CAs in a file.
-pub(crate) fn read_trust(path: &Path, text: &[u8]) -> Result<Trust, TlsError> {
+pub(crate) fn read_trust(path: &Path, text: &[u8]) -> Result<TrustStore, TlsError> {
     let mut roots = RootCertStore::empty();
     for (certificate, nth) in certificates(path, text)?.into_iter().zip(1..) {
         roots.add(certificate).map_err(|_| {
@@ -156,16 +156,19 @@ pub(crate) fn read_trust(path: &Path, text: &[u8]) -> Result<Trust, TlsError> {
 }
 
 /// Trusts these CAs.
-pub(crate) fn trusting(roots: RootCertStore) -> Trust {
-    Trust { roots: Arc::new(roots), algorithms: provider().signature_verification_algorithms.all }
+pub(crate) fn trusting(roots: RootCertStore) -> TrustStore {
+    TrustStore {
+        roots: Arc::new(roots),
+        algorithms: provider().signature_verification_algorithms.all,
+    }
 }
 
 /// Selects a certificate by the host name that the client requests. Each certificate is stored with
 /// its names.
 #[derive(Debug)]
-struct ByName(Vec<(Vec<String>, Arc<CertifiedKey>)>);
+struct SniResolver(Vec<(Vec<String>, Arc<CertifiedKey>)>);
 
-impl ResolvesServerCert for ByName {
+impl ResolvesServerCert for SniResolver {
     fn resolve(&self, hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
         let fits = |name: &String| hello.server_name().is_some_and(|host| is_named(name, host));
         let found = self.0.iter().find(|(names, _)| names.iter().any(fits));

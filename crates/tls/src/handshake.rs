@@ -12,7 +12,7 @@ use rustls::Connection;
 use tokio::sync::oneshot;
 
 use crate::reasons::failed;
-use crate::wire::Wire;
+use crate::wire::Transport;
 
 /// A value that several threads use.
 pub(crate) type Shared<T> = Arc<Mutex<T>>;
@@ -54,7 +54,7 @@ pub(crate) enum HandshakePhase {
 /// priority. If they had to wait behind thousands of new ones, all would time out and none would
 /// finish.
 #[derive(Clone)]
-pub(crate) struct Handshakes(Arc<HandshakeQueue>);
+pub(crate) struct HandshakeWorker(Arc<HandshakeQueue>);
 
 struct HandshakeQueue {
     lane: Mutex<Box<dyn Lane>>,
@@ -62,7 +62,7 @@ struct HandshakeQueue {
     later: Mutex<VecDeque<Job>>,
 }
 
-impl Handshakes {
+impl HandshakeWorker {
     pub(crate) fn new(lane: Box<dyn Lane>) -> Self {
         let (first, later) = Default::default();
         Self(Arc::new(HandshakeQueue { lane: Mutex::new(lane), first, later }))
@@ -99,7 +99,7 @@ impl Handshakes {
 }
 
 /// The TLS state after a handshake, and its connection.
-pub(crate) type Finished = (Box<Connection>, Wire);
+pub(crate) type Established = (Box<Connection>, Transport);
 
 /// Performs the handshake of `tls`, as a client or as a server.
 ///
@@ -107,11 +107,11 @@ pub(crate) type Finished = (Box<Connection>, Wire);
 /// [`io::ErrorKind::InvalidData`] if the other side does not speak TLS, or one side refuses the
 /// other. Other kinds if the connection breaks.
 pub(crate) async fn shake(
-    handshakes: &Handshakes,
+    handshakes: &HandshakeWorker,
     stream: Box<dyn Stream>,
     tls: impl Into<Connection>,
-) -> io::Result<Finished> {
-    let (mut tls, mut wire) = (Box::new(tls.into()), Wire::new(stream));
+) -> io::Result<Established> {
+    let (mut tls, mut wire) = (Box::new(tls.into()), Transport::new(stream));
     // A client sends the first message.
     poll_fn(|cx| wire.poll_send(cx, &mut tls)).await?;
     let mut turn = HandshakePhase::First;
@@ -149,7 +149,7 @@ mod tests {
     fn handshakes_that_have_begun_are_finished_before_new_ones_begin() {
         Executor::new().unwrap().run(async {
             let env = env();
-            let handshakes = Handshakes::new(env.tasks.lane("handshakes"));
+            let handshakes = HandshakeWorker::new(env.tasks.lane("handshakes"));
             let (open, closed) = std::sync::mpsc::channel::<()>();
             let order = Rc::new(RefCell::new(Vec::new()));
             let start = |name: &'static str, turn: HandshakePhase, job: Job| {

@@ -28,12 +28,12 @@ mod wire;
 mod x509;
 
 pub use acceptor::Acceptor;
-pub use connector::{Connector, Secured};
+pub use connector::{Connector, TlsDialer};
 pub use error::TlsError;
 pub use files::{Clients, Files};
-pub use listening::{Listening, Plain, Tls};
-pub use members::{MemberFiles, Members};
+pub use listening::{Plain, Tls, TlsNet};
+pub use members::{MemberCipher, MemberFiles};
 pub use pair::Pair;
 pub use quorate_env::Expiry;
 pub use user::UserField;
-pub use watched::{Renewal, Watched};
+pub use watched::{Renewal, WatchedFiles};

@@ -66,34 +66,34 @@ impl Tls {
         let Self { files, plain, plain_ports, renewal } = self;
         let (acceptor, watched) = Acceptor::new(env, files)?;
         env.tasks.spawn(Box::pin(watched.renew(env.clone(), renewal)));
-        let net = Arc::new(Listening { net: Arc::clone(&env.net), acceptor, plain, plain_ports });
+        let net = Arc::new(TlsNet { net: Arc::clone(&env.net), acceptor, plain, plain_ports });
         Ok(Env { net, ..env.clone() })
     }
 }
 
 /// A network whose listeners accept TLS.
 #[derive(Clone)]
-pub struct Listening {
+pub struct TlsNet {
     net: Arc<dyn Net>,
     acceptor: Acceptor,
     plain: Plain,
     plain_ports: Vec<u16>,
 }
 
-impl std::fmt::Debug for Listening {
+impl std::fmt::Debug for TlsNet {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "Listening({:?})", self.plain)
+        write!(f, "TlsNet({:?})", self.plain)
     }
 }
 
-impl Listening {
+impl TlsNet {
     /// Listens through `net`.
     pub fn new(net: Arc<dyn Net>, acceptor: Acceptor, plain: Plain) -> Self {
         Self { net, acceptor, plain, plain_ports: Vec::new() }
     }
 }
 
-impl Net for Listening {
+impl Net for TlsNet {
     fn listen(&self, addr: &str) -> io::Result<Box<dyn Listener>> {
         let listener = self.net.listen(addr)?;
         let port = addr.rsplit(':').next().and_then(|port| port.parse().ok());
@@ -101,7 +101,7 @@ impl Net for Listening {
             return Ok(listener);
         }
         let (acceptor, plain) = (self.acceptor.clone(), self.plain);
-        Ok(Box::new(Secure { listener, acceptor, plain }))
+        Ok(Box::new(TlsListener { listener, acceptor, plain }))
     }
 
     fn listen_plain(&self, addr: &str) -> io::Result<Box<dyn Listener>> {
@@ -129,17 +129,17 @@ impl Net for Listening {
     }
 }
 
-struct Secure {
+struct TlsListener {
     listener: Box<dyn Listener>,
     acceptor: Acceptor,
     plain: Plain,
 }
 
-impl Listener for Secure {
+impl Listener for TlsListener {
     fn poll_accept(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<Box<dyn Stream>>> {
         let stream = ready!(self.listener.poll_accept(cx))?;
         let (acceptor, plain) = (self.acceptor.clone(), self.plain);
-        Poll::Ready(Ok(Box::new(Opening::New { stream, acceptor, plain })))
+        Poll::Ready(Ok(Box::new(LazyStream::New { stream, acceptor, plain })))
     }
 
     fn local_addr(&self) -> String {
@@ -148,16 +148,16 @@ impl Listener for Secure {
 }
 
 /// A future that detects TLS, performs any handshake, and returns the stream for application data.
-type Open = Pin<Box<dyn Future<Output = io::Result<Box<dyn Stream>>> + Send>>;
+type AcceptFuture = Pin<Box<dyn Future<Output = io::Result<Box<dyn Stream>>> + Send>>;
 
 /// A connection that detects its protocol when it is first read.
-enum Opening {
+enum LazyStream {
     New { stream: Box<dyn Stream>, acceptor: Acceptor, plain: Plain },
-    Begun { open: Open, peer_addr: String, local_addr: String },
+    Begun { open: AcceptFuture, peer_addr: String, local_addr: String },
     Done(Box<dyn Stream>),
 }
 
-impl Opening {
+impl LazyStream {
     #[inline]
     fn poll_open(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<&mut Box<dyn Stream>>> {
         match self {
@@ -237,7 +237,7 @@ async fn opened(
     Err(io::Error::new(io::ErrorKind::ConnectionRefused, "the client does not use TLS"))
 }
 
-impl AsyncRead for Opening {
+impl AsyncRead for LazyStream {
     fn poll_read(
         self: Pin<&mut Self>,
         cx: &mut Context<'_>,
@@ -247,7 +247,7 @@ impl AsyncRead for Opening {
     }
 }
 
-impl AsyncWrite for Opening {
+impl AsyncWrite for LazyStream {
     fn poll_write(
         self: Pin<&mut Self>,
         cx: &mut Context<'_>,
@@ -286,7 +286,7 @@ impl AsyncWrite for Opening {
     }
 }
 
-impl Stream for Opening {
+impl Stream for LazyStream {
     fn peer_addr(&self) -> String {
         match self {
             Self::New { stream, .. } | Self::Done(stream) => stream.peer_addr(),

@@ -27,12 +27,14 @@ use rustls::{ClientConfig, ServerConfig};
 
 use crate::error::TlsError;
 use crate::files::{certificate, provider, read_trust};
-use crate::handshake::{Finished, HandshakePhase, Handshakes, Shared, locked, shake, shared};
+use crate::handshake::{
+    Established, HandshakePhase, HandshakeWorker, Shared, locked, shake, shared,
+};
 use crate::pair::Pair;
 use crate::reasons::{explain, failed};
 use crate::stream::TlsStream;
-use crate::verifier::{Client, Member};
-use crate::watched::{Contents, Renewal, Watched};
+use crate::verifier::{ClientVerifier, MemberVerifier};
+use crate::watched::{Contents, Renewal, WatchedFiles};
 
 /// The label of the standard channel binding `tls-exporter`.
 const BINDING: &[u8] = b"EXPORTER-Channel-Binding";
@@ -62,14 +64,14 @@ impl MemberFiles {
     /// # Errors
     /// Returns a [`TlsError`] if a certificate or key file is unreadable or invalid.
     pub fn cipher(self, env: &Env, renewal: Renewal) -> Result<Arc<dyn Cipher>, TlsError> {
-        let (members, watched) = Members::with_files(env, self)?;
+        let (members, watched) = MemberCipher::with_files(env, self)?;
         env.tasks.spawn(Box::pin(watched.renew(env.clone(), renewal)));
         Ok(Arc::new(members))
     }
 }
 
 /// The configurations for both sides of a handshake.
-struct Roles {
+struct PeerConfigs {
     shows: CredentialKind,
     requires_certificates: bool,
     server: Arc<ServerConfig>,
@@ -82,19 +84,19 @@ struct Roles {
 
 /// Encrypts the links between members. Clones share the same key or certificate.
 #[derive(Clone)]
-pub struct Members {
-    roles: Shared<Arc<Roles>>,
+pub struct MemberCipher {
+    roles: Shared<Arc<PeerConfigs>>,
     /// A separate worker from the one for client handshakes, where thousands may be queued.
-    handshakes: Handshakes,
+    handshakes: HandshakeWorker,
 }
 
-impl std::fmt::Debug for Members {
+impl std::fmt::Debug for MemberCipher {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("Members")
+        f.write_str("MemberCipher")
     }
 }
 
-impl Members {
+impl MemberCipher {
     /// Generates a new key to present to other members. The key exists only in memory.
     ///
     /// # Errors
@@ -104,29 +106,29 @@ impl Members {
         Ok(Self::with_roles(env, shared(roles)))
     }
 
-    /// Loads the certificate to present to other members from `files`. Run [`Watched::renew`] to
-    /// reload the files when they change.
+    /// Loads the certificate to present to other members from `files`. Run [`WatchedFiles::renew`]
+    /// to reload the files when they change.
     ///
     /// # Errors
     /// Fails if a certificate or key file is unreadable or invalid.
-    pub fn with_files(env: &Env, files: MemberFiles) -> Result<(Self, Watched), TlsError> {
+    pub fn with_files(env: &Env, files: MemberFiles) -> Result<(Self, WatchedFiles), TlsError> {
         let MemberFiles { pair: Pair { certificate, key }, authorities } = files.clone();
         let paths = [certificate, key].into_iter().chain(authorities).collect();
         let make = move |contents: &Contents| with_certificate(&files, contents).map(Arc::new);
-        let (roles, watched) = Watched::new(paths, make)?;
+        let (roles, watched) = WatchedFiles::new(paths, make)?;
         Ok((Self::with_roles(env, roles), watched))
     }
 
-    fn with_roles(env: &Env, roles: Shared<Arc<Roles>>) -> Self {
-        Self { roles, handshakes: Handshakes::new(env.tasks.lane("tls-members")) }
+    fn with_roles(env: &Env, roles: Shared<Arc<PeerConfigs>>) -> Self {
+        Self { roles, handshakes: HandshakeWorker::new(env.tasks.lane("tls-members")) }
     }
 
-    fn roles(&self) -> Arc<Roles> {
+    fn roles(&self) -> Arc<PeerConfigs> {
         Arc::clone(&locked(&self.roles))
     }
 }
 
-impl Cipher for Members {
+impl Cipher for MemberCipher {
     fn shows(&self) -> CredentialKind {
         self.roles().shows
     }
@@ -168,12 +170,12 @@ impl Cipher for Members {
     }
 }
 
-fn encrypted((tls, wire): Finished) -> io::Result<EncryptedStream> {
+fn encrypted((tls, wire): Established) -> io::Result<EncryptedStream> {
     let binding = tls.export_keying_material([0; 32], BINDING, None).map_err(failed)?;
     Ok(EncryptedStream { stream: Box::new(TlsStream::new(tls, wire)), binding })
 }
 
-fn with_new_key() -> Result<Roles, rustls::Error> {
+fn with_new_key() -> Result<PeerConfigs, rustls::Error> {
     let provider = provider();
     let pkcs8 = Ed25519KeyPair::generate_pkcs8(&SystemRandom::new())
         .map_err(|_| rustls::Error::FailedToGetRandomBytes)?;
@@ -185,17 +187,17 @@ fn with_new_key() -> Result<Roles, rustls::Error> {
         .with_protocol_versions(&[&TLS13])?
         .with_no_client_auth()
         .with_cert_resolver(Arc::new(AlwaysResolvesServerRawPublicKeys::new(Arc::new(shown))));
-    Ok(Roles {
+    Ok(PeerConfigs {
         shows: CredentialKind::Key,
         requires_certificates: false,
         server: Arc::new(without_sessions(server)),
-        to_key: client(&provider, Member::with_key(&provider), None)?,
-        to_certificate: client(&provider, Member::with_certificate(&provider, None), None)?,
+        to_key: client(&provider, MemberVerifier::with_key(&provider), None)?,
+        to_certificate: client(&provider, MemberVerifier::with_certificate(&provider, None), None)?,
         certificates: Vec::new(),
     })
 }
 
-fn with_certificate(files: &MemberFiles, contents: &Contents) -> Result<Roles, TlsError> {
+fn with_certificate(files: &MemberFiles, contents: &Contents) -> Result<PeerConfigs, TlsError> {
     let provider = provider();
     let mut contents = contents.0.iter().map(Vec::as_slice);
     let mut next = || contents.next().unwrap_or_default();
@@ -209,16 +211,16 @@ fn with_certificate(files: &MemberFiles, contents: &Contents) -> Result<Roles, T
     let unusable = |error| TlsError::unusable(&files.pair.certificate, explain(&error));
     let verifier = match &required {
         None => WebPkiClientVerifier::no_client_auth(),
-        Some(trust) => Arc::new(Client::new(&provider, trust.clone())?),
+        Some(trust) => Arc::new(ClientVerifier::new(&provider, trust.clone())?),
     };
     let server = server(&provider, Arc::clone(&own), verifier).map_err(unusable)?;
     let to = |member| client(&provider, member, Some(Arc::clone(&own))).map_err(unusable);
-    Ok(Roles {
+    Ok(PeerConfigs {
         shows: CredentialKind::Certificate,
         requires_certificates: required.is_some(),
         server,
-        to_key: to(Member::with_key(&provider))?,
-        to_certificate: to(Member::with_certificate(&provider, required))?,
+        to_key: to(MemberVerifier::with_key(&provider))?,
+        to_certificate: to(MemberVerifier::with_certificate(&provider, required))?,
         certificates,
     })
 }
@@ -243,7 +245,7 @@ fn without_sessions(mut config: ServerConfig) -> ServerConfig {
 
 fn client(
     provider: &Arc<CryptoProvider>,
-    member: Member,
+    member: MemberVerifier,
     own: Option<Arc<CertifiedKey>>,
 ) -> Result<Arc<ClientConfig>, rustls::Error> {
     let member: Arc<dyn ServerCertVerifier> = Arc::new(member);

@@ -6,7 +6,7 @@ use rustls::server::ParsedCertificate;
 use webpki::EndEntityCert;
 
 use crate::user::common_name;
-use crate::x509::{ALTERNATIVE_NAMES, Fields};
+use crate::x509::{ALTERNATIVE_NAMES, CertFields};
 
 /// True if `name` is among the alternative names of the certificate.
 pub(crate) fn is_alternative(certificate: &CertificateDer<'_>, name: &ServerName<'_>) -> bool {
@@ -15,13 +15,13 @@ pub(crate) fn is_alternative(certificate: &CertificateDer<'_>, name: &ServerName
 
 /// The common name of a certificate without alternative names. OpenSSL's clients take it as the
 /// name of the server.
-pub(crate) fn common<'a>(fields: &Fields<'a>) -> Option<&'a str> {
+pub(crate) fn common<'a>(fields: &CertFields<'a>) -> Option<&'a str> {
     common_name(fields.subject).filter(|_| fields.extensions.get(ALTERNATIVE_NAMES).is_none())
 }
 
 /// The host names of a certificate. They may begin with `*.`.
 pub(crate) fn hosts(certificate: &CertificateDer<'_>) -> Vec<String> {
-    if let Some(name) = Fields::parse(certificate).and_then(|fields| common(&fields)) {
+    if let Some(name) = CertFields::parse(certificate).and_then(|fields| common(&fields)) {
         return vec![name.to_owned()];
     }
     let Ok(certificate) = EndEntityCert::try_from(certificate) else { return Vec::new() };

@@ -10,7 +10,7 @@ use rustls::sign::CertifiedKey;
 use crate::error::TlsError;
 use crate::pem;
 use crate::reasons::{KEYS, explain};
-use crate::x509::Fields;
+use crate::x509::CertFields;
 
 /// A certificate and its key.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -44,7 +44,7 @@ impl Pair {
         })?;
         let mut place = None;
         for (at, der) in chain.iter().enumerate() {
-            let public = match (Fields::of_version_1(der), ParsedCertificate::try_from(der)) {
+            let public = match (CertFields::of_version_1(der), ParsedCertificate::try_from(der)) {
                 (Some(fields), _) => fields.whole_key.to_vec(),
                 (None, Ok(parsed)) => parsed.subject_public_key_info().to_vec(),
                 // Ignore an unparsable intermediate certificate, because only clients read those.

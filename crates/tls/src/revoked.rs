@@ -16,16 +16,16 @@ use rustls::{CertificateError, Error};
 use crate::der::{INTEGER, SEQUENCE, after_optional, element, elements};
 use crate::error::TlsError;
 use crate::pem;
-use crate::trust::{Chain, Trust};
+use crate::trust::{Chain, TrustStore};
 use crate::validity;
-use crate::x509::{Algorithms, CERTIFICATE_ISSUER, Extensions, Fields, Signed};
+use crate::x509::{Algorithms, CERTIFICATE_ISSUER, CertFields, Extensions, SignedData};
 
 /// The tag of the extensions of a list.
 const EXTENSIONS: u8 = 0xa0;
 
 /// The certificates that the revocation lists revoke.
 #[derive(Debug, Default)]
-pub(crate) struct Revoked {
+pub(crate) struct RevokedCerts {
     /// The serial numbers of revoked certificates, by the name of their CA.
     serials: BTreeMap<Vec<u8>, BTreeSet<Vec<u8>>>,
     /// The names and keys of trusted CAs that are revoked themselves.
@@ -33,16 +33,17 @@ pub(crate) struct Revoked {
     algorithms: Algorithms<'static>,
 }
 
-impl Revoked {
+impl RevokedCerts {
     /// Reads all lists in the file. A list from a CA in `trust` must have that CA's signature.
     /// Lists from intermediate CAs can't be verified here, and are accepted because the operator
     /// has supplied them.
-    pub(crate) fn read(path: &Path, text: &[u8], trust: &Trust) -> Result<Self, TlsError> {
+    pub(crate) fn read(path: &Path, text: &[u8], trust: &TrustStore) -> Result<Self, TlsError> {
         let mut revoked = Self::default();
         let lists = pem::all::<CertificateRevocationListDer<'_>>(path, text, "revocation list")?;
         for (der, nth) in lists.iter().zip(1..) {
             let unusable = |why| TlsError::unusable(path, format!("revocation list {nth} {why}"));
-            let list = List::parse(der).ok_or_else(|| unusable("is damaged; obtain a new copy"))?;
+            let list = RevocationList::parse(der)
+                .ok_or_else(|| unusable("is damaged; obtain a new copy"))?;
             list.check(trust).map_err(unusable)?;
             let serials = list.entries.iter().map(|(serial, _)| serial.to_vec());
             revoked.serials.entry(list.issuer.to_vec()).or_default().extend(serials);
@@ -52,20 +53,20 @@ impl Revoked {
 
     /// Records which of the `trusted` CAs are revoked. The CA file often contains intermediate CAs,
     /// which a client need not present.
-    pub(crate) fn distrust(&mut self, trusted: &[CertificateDer<'_>], trust: &Trust) {
+    pub(crate) fn distrust(&mut self, trusted: &[CertificateDer<'_>], trust: &TrustStore) {
         self.algorithms = trust.algorithms;
-        let all = trusted.iter().filter_map(|der| Fields::parse(der));
+        let all = trusted.iter().filter_map(|der| CertFields::parse(der));
         // A root may share its serial number with a certificate that it has signed.
         let mut left: Vec<_> = all.filter(|it| it.subject != it.issuer).collect();
         while let Some(at) = left.iter().position(|it| self.has(it)) {
-            let Fields { subject, key, .. } = left.swap_remove(at);
+            let CertFields { subject, key, .. } = left.swap_remove(at);
             self.revoked_cas.insert((subject.to_vec(), key.to_vec()));
         }
     }
 
     /// Returns true if a list contains the certificate, or a revoked CA has signed it. Matching the
     /// CA's name is not enough, because the CA's successor may have the same name.
-    fn has(&self, fields: &Fields<'_>) -> bool {
+    fn has(&self, fields: &CertFields<'_>) -> bool {
         let namesakes = self.revoked_cas.iter().filter(|(name, _)| name == fields.issuer);
         self.serials.get(fields.issuer).is_some_and(|serials| serials.contains(fields.serial))
             || fields.signed.verify(namesakes.map(|(_, key)| key), self.algorithms).is_ok()
@@ -77,7 +78,7 @@ impl Revoked {
             return Ok(());
         }
         for der in std::iter::once(chain.own).chain(chain.intermediates) {
-            let fields = Fields::parse(der).ok_or(CertificateError::BadEncoding)?;
+            let fields = CertFields::parse(der).ok_or(CertificateError::BadEncoding)?;
             if self.has(&fields) {
                 return Err(CertificateError::Revoked.into());
             }
@@ -86,15 +87,15 @@ impl Revoked {
     }
 }
 
-struct List<'a> {
-    signed: Signed<'a>,
+struct RevocationList<'a> {
+    signed: SignedData<'a>,
     issuer: &'a [u8],
     entries: Vec<(&'a [u8], Extensions<'a>)>,
 }
 
-impl<'a> List<'a> {
+impl<'a> RevocationList<'a> {
     fn parse(der: &'a [u8]) -> Option<Self> {
-        let signed = Signed::parse(der)?;
+        let signed = SignedData::parse(der)?;
         let (_algorithm, rest) = element(after_optional(signed.body, INTEGER), SEQUENCE)?;
         let (issuer, rest) = element(rest, SEQUENCE)?;
         let (_issued, rest) = validity::time(rest)?;
@@ -110,7 +111,7 @@ impl<'a> List<'a> {
     }
 
     /// Checks that the list is usable, and returns the reason if it is not.
-    fn check(&self, trust: &Trust) -> Result<(), &'static str> {
+    fn check(&self, trust: &TrustStore) -> Result<(), &'static str> {
         if self.entries.iter().any(|(_, more)| more.get(CERTIFICATE_ISSUER).is_some()) {
             return Err(
                 "includes certificates of other CAs (an indirect CRL); provide a separate list \

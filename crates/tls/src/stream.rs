@@ -12,11 +12,11 @@ use rustls::Connection;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use crate::reasons::failed;
-use crate::wire::Wire;
+use crate::wire::Transport;
 
 pub(crate) struct TlsStream {
     tls: Box<Connection>,
-    wire: Wire,
+    wire: Transport,
     /// A task waits to write, and will be woken when the connection accepts more bytes.
     is_blocked: bool,
     /// True once the peer has been notified that this side sends no more data.
@@ -26,7 +26,7 @@ pub(crate) struct TlsStream {
 
 impl TlsStream {
     /// `tls` must have completed its handshake.
-    pub(crate) fn new(tls: Box<Connection>, wire: Wire) -> Self {
+    pub(crate) fn new(tls: Box<Connection>, wire: Transport) -> Self {
         Self { tls, wire, is_blocked: false, has_closed: false, certified_names: Vec::new() }
     }
 

@@ -21,7 +21,7 @@ use rustls::{CertificateError, DigitallySignedStruct, Error, RootCertStore};
 
 use crate::der::{OID, SEQUENCE, element, elements};
 use crate::reasons::{NEEDS_VERSION_3, UNSUPPORTED_SIGNATURE, refusal};
-use crate::x509::{self, Algorithms, EXTENDED_KEY_USAGE, Fields, NAME_CONSTRAINTS};
+use crate::x509::{self, Algorithms, CertFields, EXTENDED_KEY_USAGE, NAME_CONSTRAINTS};
 
 /// The side of a connection that shows a certificate.
 #[derive(Clone, Copy, Debug)]
@@ -43,7 +43,7 @@ impl Side {
 
 /// CAs that are trusted.
 #[derive(Clone, Debug)]
-pub(crate) struct Trust {
+pub(crate) struct TrustStore {
     pub(crate) roots: Arc<RootCertStore>,
     pub(crate) algorithms: Algorithms<'static>,
 }
@@ -56,7 +56,7 @@ pub(crate) struct Chain<'a> {
     pub(crate) now: UnixTime,
 }
 
-impl Trust {
+impl TrustStore {
     /// Checks the certificate of a server, without its names.
     pub(crate) fn check_server(&self, chain: Chain<'_>) -> Result<(), Error> {
         self.check(chain, Side::Server, || {
@@ -77,7 +77,7 @@ impl Trust {
         side: Side,
         usual: impl FnOnce() -> Result<(), Error>,
     ) -> Result<(), Error> {
-        let fields = Fields::parse(chain.own);
+        let fields = CertFields::parse(chain.own);
         let Some(fields) = fields.filter(|it| it.is_version_1 || it.is_ca()) else {
             return usual();
         };
@@ -85,7 +85,7 @@ impl Trust {
             // This refuses extensions that are repeated, or are critical and unknown.
             ParsedCertificate::try_from(chain.own)?;
         }
-        let has_issuer = |der| Fields::parse(der).is_some_and(|it| it.subject == fields.issuer);
+        let has_issuer = |der| CertFields::parse(der).is_some_and(|it| it.subject == fields.issuer);
         match self.check_signed_directly(&fields) {
             Err(Error::InvalidCertificate(CertificateError::UnknownIssuer))
                 if chain.intermediates.iter().map(AsRef::as_ref).any(has_issuer) =>
@@ -100,7 +100,7 @@ impl Trust {
 
     /// Checks that one of the CAs has signed the certificate itself, and that neither of
     /// the two is limited to certain names: only `rustls` checks such limits.
-    pub(crate) fn check_signed_directly(&self, fields: &Fields<'_>) -> Result<(), Error> {
+    pub(crate) fn check_signed_directly(&self, fields: &CertFields<'_>) -> Result<(), Error> {
         let issuers = || self.roots.roots.iter().filter(|root| *root.subject == *fields.issuer);
         let is_limited = fields.extensions.get(NAME_CONSTRAINTS).is_some()
             || issuers().any(|root| root.name_constraints.is_some());
@@ -111,7 +111,7 @@ impl Trust {
     }
 }
 
-fn check_time(fields: &Fields<'_>, time: UnixTime) -> Result<(), Error> {
+fn check_time(fields: &CertFields<'_>, time: UnixTime) -> Result<(), Error> {
     let at = |seconds: i64| {
         UnixTime::since_unix_epoch(Duration::from_secs(seconds.try_into().unwrap_or(0)))
     };
@@ -126,7 +126,7 @@ fn check_time(fields: &Fields<'_>, time: UnixTime) -> Result<(), Error> {
 }
 
 /// Checks the extended key usage. A certificate without that extension is valid for any purpose.
-fn check_purpose(fields: &Fields<'_>, side: Side) -> Result<(), Error> {
+fn check_purpose(fields: &CertFields<'_>, side: Side) -> Result<(), Error> {
     let Some(value) = fields.extensions.get(EXTENDED_KEY_USAGE) else { return Ok(()) };
     let purposes = element(value, SEQUENCE).and_then(|(all, _)| elements(all, OID));
     if purposes.is_some_and(|all| all.contains(&side.purpose().as_slice())) {
@@ -142,7 +142,7 @@ pub(crate) fn check_tls12_signature(
     signature: &DigitallySignedStruct,
     algorithms: &WebPkiSupportedAlgorithms,
 ) -> Result<HandshakeSignatureValid, Error> {
-    let Some(fields) = Fields::of_version_1(shown) else {
+    let Some(fields) = CertFields::of_version_1(shown) else {
         return verify_tls12_signature(message, shown, signature, algorithms);
     };
     let fitting = algorithms.mapping.iter().find(|(scheme, _)| *scheme == signature.scheme);
@@ -158,9 +158,9 @@ pub(crate) fn check_tls13_signature(
     signature: &DigitallySignedStruct,
     algorithms: &WebPkiSupportedAlgorithms,
 ) -> Result<HandshakeSignatureValid, Error> {
-    match Fields::of_version_1(shown) {
+    match CertFields::of_version_1(shown) {
         None => verify_tls13_signature(message, shown, signature, algorithms),
-        Some(Fields { whole_key, .. }) => {
+        Some(CertFields { whole_key, .. }) => {
             verify_tls13_signature_with_raw_key(message, &whole_key.into(), signature, algorithms)
         }
     }

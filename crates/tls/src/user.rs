@@ -8,7 +8,7 @@ use rustls::pki_types::CertificateDer;
 use webpki::EndEntityCert;
 
 use crate::der::{OID, SEQUENCE, element};
-use crate::x509::Fields;
+use crate::x509::CertFields;
 
 const SET: u8 = 0x31;
 const COMMON_NAME: [u8; 3] = [0x55, 0x04, 0x03];
@@ -35,7 +35,7 @@ impl UserField {
         let parsed = EndEntityCert::try_from(certificate);
         let names: Vec<&str> = match (self, &parsed) {
             (Self::CommonName, _) => {
-                let fields = Fields::parse(certificate);
+                let fields = CertFields::parse(certificate);
                 fields.and_then(|fields| common_name(fields.subject)).into_iter().collect()
             }
             (Self::Dns, Ok(certificate)) => certificate.valid_dns_names().collect(),

@@ -4,6 +4,6 @@ mod client;
 mod member;
 mod server;
 
-pub(crate) use client::Client;
-pub(crate) use member::Member;
-pub(crate) use server::Server;
+pub(crate) use client::ClientVerifier;
+pub(crate) use member::MemberVerifier;
+pub(crate) use server::ServerVerifier;

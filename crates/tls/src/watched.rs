@@ -41,22 +41,22 @@ impl Contents {
     }
 }
 
-type TakeOver = Arc<dyn Fn(&Contents) -> Result<(), TlsError> + Send + Sync>;
+type ReloadFn = Arc<dyn Fn(&Contents) -> Result<(), TlsError> + Send + Sync>;
 
 /// A set of certificate files that are reloaded when their contents change.
-pub struct Watched {
+pub struct WatchedFiles {
     paths: Vec<PathBuf>,
     contents: Contents,
-    take_over: TakeOver,
+    take_over: ReloadFn,
 }
 
-impl std::fmt::Debug for Watched {
+impl std::fmt::Debug for WatchedFiles {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "Watched({:?})", self.paths)
+        write!(f, "WatchedFiles({:?})", self.paths)
     }
 }
 
-impl Watched {
+impl WatchedFiles {
     /// Reads the files. `make` turns their contents into the value that is returned, now and
     /// whenever they change.
     pub(crate) fn new<T: Clone + Send + 'static>(

@@ -12,7 +12,7 @@ use tokio::io::{AsyncRead as _, AsyncReadExt as _, AsyncWrite as _, ReadBuf};
 const AHEAD_BYTES: usize = 64 * 1024;
 
 /// The connection that carries encrypted bytes.
-pub(crate) struct Wire {
+pub(crate) struct Transport {
     pub(crate) stream: Box<dyn Stream>,
     /// The last read filled its buffer, so there may be more data.
     has_more: bool,
@@ -24,7 +24,7 @@ pub(crate) struct Wire {
 
 /// Makes the connection look like a blocking one that returns an error instead of waiting. The task
 /// in `cx` is woken later.
-struct AtOnce<'a, 'c> {
+struct NonBlockingIo<'a, 'c> {
     stream: &'a mut dyn Stream,
     cx: &'a mut Context<'c>,
     was_filled: bool,
@@ -44,7 +44,7 @@ fn waits<T>(outcome: io::Result<T>) -> Poll<io::Result<T>> {
     }
 }
 
-impl Read for AtOnce<'_, '_> {
+impl Read for NonBlockingIo<'_, '_> {
     fn read(&mut self, bytes: &mut [u8]) -> io::Result<usize> {
         let mut buf = ReadBuf::new(bytes);
         at_once(Pin::new(&mut self.stream).poll_read(self.cx, &mut buf))?;
@@ -53,7 +53,7 @@ impl Read for AtOnce<'_, '_> {
     }
 }
 
-impl Write for AtOnce<'_, '_> {
+impl Write for NonBlockingIo<'_, '_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         at_once(Pin::new(&mut self.stream).poll_write(self.cx, bytes))
     }
@@ -71,7 +71,7 @@ impl Write for AtOnce<'_, '_> {
     }
 }
 
-impl Wire {
+impl Transport {
     pub(crate) fn new(stream: Box<dyn Stream>) -> Self {
         Self { stream, has_more: false, ahead: Vec::new(), at: 0 }
     }
@@ -85,7 +85,7 @@ impl Wire {
         if self.at == self.ahead.len() {
             if !self.has_more {
                 (self.ahead, self.at) = (Vec::new(), 0);
-                let mut direct = AtOnce { stream: &mut self.stream, cx, was_filled: false };
+                let mut direct = NonBlockingIo { stream: &mut self.stream, cx, was_filled: false };
                 let read = tls.read_tls(&mut direct);
                 self.has_more = direct.was_filled;
                 return waits(read);
@@ -117,7 +117,7 @@ impl Wire {
         cx: &mut Context<'_>,
         tls: &mut Connection,
     ) -> Poll<io::Result<()>> {
-        let mut at_once = AtOnce { stream: &mut self.stream, cx, was_filled: false };
+        let mut at_once = NonBlockingIo { stream: &mut self.stream, cx, was_filled: false };
         while tls.wants_write() {
             if ready!(waits(tls.write_tls(&mut at_once)))? == 0 {
                 return Poll::Ready(Err(io::ErrorKind::WriteZero.into()));

@@ -23,19 +23,19 @@ const UNIQUE_IDS: [u8; 2] = [0x81, 0x82];
 const EXTENSIONS: u8 = 0xa3;
 
 /// The object identifier (OID) of an extension.
-pub(crate) type Extension = [u8; 3];
-pub(crate) const ALTERNATIVE_NAMES: Extension = [0x55, 0x1d, 17];
-const BASIC_CONSTRAINTS: Extension = [0x55, 0x1d, 19];
-pub(crate) const CERTIFICATE_ISSUER: Extension = [0x55, 0x1d, 29];
-pub(crate) const NAME_CONSTRAINTS: Extension = [0x55, 0x1d, 30];
-pub(crate) const EXTENDED_KEY_USAGE: Extension = [0x55, 0x1d, 37];
+pub(crate) type ExtensionId = [u8; 3];
+pub(crate) const ALTERNATIVE_NAMES: ExtensionId = [0x55, 0x1d, 17];
+const BASIC_CONSTRAINTS: ExtensionId = [0x55, 0x1d, 19];
+pub(crate) const CERTIFICATE_ISSUER: ExtensionId = [0x55, 0x1d, 29];
+pub(crate) const NAME_CONSTRAINTS: ExtensionId = [0x55, 0x1d, 30];
+pub(crate) const EXTENDED_KEY_USAGE: ExtensionId = [0x55, 0x1d, 37];
 
 /// The supported signature verification algorithms.
 pub(crate) type Algorithms<'a> = &'a [&'static dyn SignatureVerificationAlgorithm];
 
 /// A certificate or a revocation list, with its signature.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Signed<'a> {
+pub(crate) struct SignedData<'a> {
     /// The fields that are signed.
     pub(crate) body: &'a [u8],
     /// The signed fields, including their DER tag and length.
@@ -44,7 +44,7 @@ pub(crate) struct Signed<'a> {
     signature: &'a [u8],
 }
 
-impl<'a> Signed<'a> {
+impl<'a> SignedData<'a> {
     pub(crate) fn parse(der: &'a [u8]) -> Option<Self> {
         let (all, []) = element(der, SEQUENCE)? else { return None };
         let (message, rest) = whole(all, SEQUENCE)?;
@@ -104,15 +104,15 @@ impl<'a> Extensions<'a> {
         all.into_iter().map(one).collect::<Option<_>>().map(Self)
     }
 
-    pub(crate) fn get(&self, name: Extension) -> Option<&'a [u8]> {
+    pub(crate) fn get(&self, name: ExtensionId) -> Option<&'a [u8]> {
         self.0.iter().find(|(known, _)| *known == name).map(|(_, value)| *value)
     }
 }
 
 /// A certificate. Nothing in it is verified.
 #[derive(Clone, Debug)]
-pub(crate) struct Fields<'a> {
-    pub(crate) signed: Signed<'a>,
+pub(crate) struct CertFields<'a> {
+    pub(crate) signed: SignedData<'a>,
     /// True for a version 1 certificate, which has no extensions. `openssl x509 -req` creates these
     /// unless extensions are specified.
     pub(crate) is_version_1: bool,
@@ -129,9 +129,9 @@ pub(crate) struct Fields<'a> {
     pub(crate) extensions: Extensions<'a>,
 }
 
-impl<'a> Fields<'a> {
+impl<'a> CertFields<'a> {
     pub(crate) fn parse(der: &'a [u8]) -> Option<Self> {
-        let signed = Signed::parse(der)?;
+        let signed = SignedData::parse(der)?;
         let is_version_1 = element(signed.body, VERSION).is_none();
         let (serial, rest) = element(after_optional(signed.body, VERSION), INTEGER)?;
         let (algorithm, rest) = element(rest, SEQUENCE)?;
@@ -187,10 +187,10 @@ mod tests {
     fn a_certificate_that_was_changed_is_unreadable_or_has_a_wrong_signature() {
         let pem = include_bytes!("../tests/data/self-signed.pem");
         let good = CertificateDer::from_pem_slice(pem).unwrap().to_vec();
-        let key = Fields::parse(&good).unwrap().key;
+        let key = CertFields::parse(&good).unwrap().key;
         let algorithms = provider().signature_verification_algorithms.all;
         let passes = |der: &[u8]| {
-            Fields::parse(der).is_some_and(|it| it.signed.verify([key], algorithms).is_ok())
+            CertFields::parse(der).is_some_and(|it| it.signed.verify([key], algorithms).is_ok())
         };
         assert!(passes(&good));
         for at in 0..good.len() {

@@ -42,7 +42,9 @@ pub struct AcceptedLogin<'a> {
 
 impl fmt::Debug for Authenticator {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Logins").field("is_unlocked", &self.is_unlocked).finish_non_exhaustive()
+        f.debug_struct("Authenticator")
+            .field("is_unlocked", &self.is_unlocked)
+            .finish_non_exhaustive()
     }
 }
 

@@ -326,7 +326,9 @@ pub struct SharedUsers {
 
 impl std::fmt::Debug for SharedUsers {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Roster").field("users", &self.users.borrow().len()).finish_non_exhaustive()
+        f.debug_struct("SharedUsers")
+            .field("users", &self.users.borrow().len())
+            .finish_non_exhaustive()
     }
 }
 

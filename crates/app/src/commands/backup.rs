@@ -31,12 +31,14 @@ use quorate_client::shown::for_shell;
 use quorate_env::Env;
 use quorate_env::mux::Protocol;
 use quorate_env::real::Executor;
-use quorate_offline::backup::{self, Checked, KeyCounts, RestoreError, Restored, Shards, Verified};
+use quorate_offline::backup::{
+    self, CheckedBackup, KeyCounts, RestoreError, RestoreSummary, ShardMode, VerifiedBackup,
+};
 use serde_json::{Value, json};
 
 use self::download::Source;
-use self::input::{Input, Newest};
-use self::keys::Counter;
+use self::input::{ClusterChoice, Input};
+use self::keys::KeyCounter;
 use self::place::{BackupLocation, failed};
 use self::upload::{Target, is_unread};
 use crate::commands::destination::{self, STANDARD};
@@ -45,7 +47,7 @@ use crate::flags::{BACKUP_CREATE, BACKUP_LIST, BACKUP_RESTORE, BACKUP_VERIFY};
 use crate::output::{self, moment, table};
 use crate::settings::layers::{Layer, Layers};
 use crate::settings::{self, path, tls, tool};
-use crate::stop::{self, Stop};
+use crate::stop::{self, Shutdown};
 
 /// The cache of the disk engine during a restore. It can be small, because nothing is read again.
 const CACHE_BYTES: u64 = 1024 * 1024;
@@ -55,8 +57,8 @@ const GUESSED_BYTES: u64 = 256 << 30;
 
 /// Shows the warnings that a node would log: a transfer may wait for S3 for minutes.
 pub(crate) fn show_warnings() {
-    struct Said;
-    impl Write for Said {
+    struct ReportedError;
+    impl Write for ReportedError {
         fn write(&mut self, line: &[u8]) -> io::Result<usize> {
             progress::say(String::from_utf8_lossy(line).trim_end());
             Ok(line.len())
@@ -68,7 +70,7 @@ pub(crate) fn show_warnings() {
     }
     let lines = tracing_subscriber::fmt().without_time().with_level(false).with_target(false);
     // Initialization fails only if a subscriber is already installed.
-    drop(lines.with_env_filter("quorate_backup=warn").with_writer(|| Said).try_init());
+    drop(lines.with_env_filter("quorate_backup=warn").with_writer(|| ReportedError).try_init());
 }
 
 /// Returns true if `--output json` is selected.
@@ -124,9 +126,11 @@ pub(crate) fn create(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
     } else {
         (None, target)
     };
-    let fetch = |sink: &mut dyn Write, stop: Option<&Stop>| {
+    let fetch = |sink: &mut dyn Write, stop: Option<&Shutdown>| {
         let transfer = begun.unwrap_or_else(|| source.begin());
-        transfer.write_to(sink, &keys, &|| stop.is_some_and(Stop::is_asked)).map_err(Failure::other)
+        transfer
+            .write_to(sink, &keys, &|| stop.is_some_and(Shutdown::is_asked))
+            .map_err(Failure::other)
     };
     // Handle signals, so that an incomplete backup is removed before the command exits.
     let on_signals = || stop::on_signals(false, None).map_err(failed);
@@ -147,7 +151,7 @@ pub(crate) fn create(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
         }
     };
     let Some(checked) = checked else { return Ok(()) };
-    let Checked { header, shards, file_bytes, raw_bytes } = checked;
+    let CheckedBackup { header, shards, file_bytes, raw_bytes } = checked;
     let mut facts = vec![
         ("file", Value::from(target)),
         ("cluster", header.cluster.to_string().into()),
@@ -177,7 +181,7 @@ pub(crate) fn list(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
     let missing = || Failure::usage(state::NO_LOCATION);
     let destination =
         BackupLocation::of(&layers, "place")?.ok_or_else(missing)?.destination(&layers)?;
-    let mut counter = Counter::new(&*destination);
+    let mut counter = KeyCounter::new(&*destination);
     let backups = place::backups_in(&*destination)?;
     let clusters =
         BTreeMap::from_iter(backups.iter().map(|(it, _)| (it.cluster.clone(), it.shards)));
@@ -221,7 +225,7 @@ fn unusable(name: &str, error: &RestoreError) -> Failure {
     Failure::other(format!("{name}: {error}"))
 }
 
-fn facts(backup: &Input, verified: &Verified) -> Vec<(&'static str, Value)> {
+fn facts(backup: &Input, verified: &VerifiedBackup) -> Vec<(&'static str, Value)> {
     let header = verified.header;
     let facts = [
         ("file", backup.name.clone().into()),
@@ -241,7 +245,7 @@ fn facts(backup: &Input, verified: &Verified) -> Vec<(&'static str, Value)> {
 }
 
 /// Reads the whole backup, and checks that it is complete.
-fn checked(backup: &Input) -> Result<Verified, Failure> {
+fn checked(backup: &Input) -> Result<VerifiedBackup, Failure> {
     let read = || {
         let (mut progress, bytes) = (Progress::new(), backup.bytes());
         let mut tell = |done| progress.show("checked", Unit::Bytes, done, bytes);
@@ -268,7 +272,7 @@ pub(crate) fn verify(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
         return replay::verify(&layers, json, out);
     }
     state::refuse(&layers, &["since", "cluster"], "this flag requires --replay")?;
-    let backup = Input::of(&layers, "file", Newest::OfAll)?;
+    let backup = Input::of(&layers, "file", ClusterChoice::OfAll)?;
     let verified = checked(&backup)?;
     show(&facts(&backup, &verified), json, out)
 }
@@ -293,7 +297,7 @@ pub(crate) fn restore(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> 
     let env = crate::serve::failpoints::armed(env, Path::new(&dir))?;
     backup::check_place(&env, Path::new(&dir))
         .map_err(|error| Failure::other(error.to_string()))?;
-    let shards = if layers.is_on("unsharded")? { Shards::Merge } else { Shards::Keep };
+    let shards = if layers.is_on("unsharded")? { ShardMode::Merge } else { ShardMode::Keep };
     let node = NewNode { env: &env, config: &config, shards };
     let (restored, source, mut notice) = match state::target(&layers)? {
         Some(target) => replay::restore(&layers, (target, json), node)?,
@@ -309,7 +313,7 @@ pub(crate) fn restore(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> 
         ("new_index", restored.index.0.into()),
     ];
     all.extend(source);
-    if shards == Shards::Merge {
+    if shards == ShardMode::Merge {
         all.extend(unsharded::facts(&restored, json));
         notice += &unsharded::notice(&restored);
     }
@@ -325,11 +329,11 @@ pub(crate) fn restore(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> 
 struct NewNode<'a> {
     env: &'a Env,
     config: &'a NodeConfig,
-    shards: Shards,
+    shards: ShardMode,
 }
 
 /// The result of a restore, the output fields that describe its source, and a notice for the user.
-type RestoreOutput = (Restored, Vec<(&'static str, Value)>, String);
+type RestoreOutput = (RestoreSummary, Vec<(&'static str, Value)>, String);
 
 /// Restores the file that the user has named, or the newest state of a location.
 fn restore_newest(
@@ -337,7 +341,7 @@ fn restore_newest(
     (dir, json): (&str, bool),
     node: NewNode<'_>,
 ) -> Result<RestoreOutput, Failure> {
-    let backup = Input::of(layers, "file", Newest::OfOneCluster)?;
+    let backup = Input::of(layers, "file", ClusterChoice::OfOneCluster)?;
     keys::warn_of_loss(layers, &backup, dir);
     if spans::is_outdated(&backup)? {
         progress::say(&format!(
@@ -364,7 +368,7 @@ fn make_node(
     NewNode { env, config, shards }: NewNode<'_>,
     (name, (mut input, bytes)): (&str, (Box<dyn Read>, Option<u64>)),
     end: RecoveryPoint,
-) -> Result<Restored, Failure> {
+) -> Result<RestoreSummary, Failure> {
     let mut progress = Progress::new();
     let mut tell = |done| progress.show("restored", Unit::Bytes, done, bytes);
     let restoring = backup::restore_with(env, &mut *input, config, (end, shards), &mut tell);

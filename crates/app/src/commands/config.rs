@@ -14,7 +14,7 @@ use quorate_env::real::Executor;
 use quorate_http::settings::{Change, Settings};
 use serde_json::{Value, json};
 
-use self::answers::{Answers, Miss, Scope};
+use self::answers::{QueryFailure, Responses, Scope};
 use crate::failure::Failure;
 use crate::flags::table::CommandTable;
 use crate::output::{self, Output};
@@ -106,7 +106,7 @@ impl Members {
     }
 
     /// Sends a request to all members concurrently. The path is `/v1/settings` followed by `rest`.
-    async fn ask(&self, method: &str, rest: &str, body: &Value) -> Answers {
+    async fn ask(&self, method: &str, rest: &str, body: &Value) -> Responses {
         let ask = |(id, patience): &(String, Duration)| {
             let version = self.versions.get(id).map(|version| format!("&version={version}"));
             let version = version.unwrap_or_default();
@@ -116,11 +116,11 @@ impl Members {
                 let asking = self.through.exchange(&self.cluster.env, &line, body);
                 let late = |_| Err("the member did not respond in time".to_owned());
                 let answer = tokio::time::timeout(patience, asking).await.unwrap_or_else(late);
-                (id, answer.map_err(Miss::Silent).and_then(settings_in))
+                (id, answer.map_err(QueryFailure::Silent).and_then(settings_in))
             })
         };
         let (mut asking, mut answers) =
-            (Vec::from_iter(self.all.iter().map(ask)), Answers::default());
+            (Vec::from_iter(self.all.iter().map(ask)), Responses::default());
         while !asking.is_empty() {
             let (id, answer) = next_of(&mut asking).await;
             answers.0.insert(id, answer);
@@ -129,7 +129,7 @@ impl Members {
     }
 
     /// The settings that have `part` in their name.
-    async fn show(&self, part: &str) -> Result<Answers, Failure> {
+    async fn show(&self, part: &str) -> Result<Responses, Failure> {
         let mut answers = self.ask("GET", "", &Value::Null).await;
         answers.check_any()?;
         answers.retain(|setting| setting.name.contains(part));
@@ -140,7 +140,7 @@ impl Members {
         Ok(answers)
     }
 
-    async fn change(&mut self, name: &str, layers: &Layers) -> Result<Answers, Failure> {
+    async fn change(&mut self, name: &str, layers: &Layers) -> Result<Responses, Failure> {
         let mut before = self.show(name).await?;
         before.retain(|setting| setting.name == name);
         let value = layers.get("value").map(|given| given.text);
@@ -171,7 +171,7 @@ impl Members {
         name: &str,
         value: Option<&str>,
         layers: &Layers,
-    ) -> Result<Answers, Failure> {
+    ) -> Result<Responses, Failure> {
         let (Some(value), None) = (value, layers.get("node")) else {
             return Err(Failure::usage(format!(
                 "{name} always has the same value on all members, so it can't be reset or set per \
@@ -196,21 +196,21 @@ impl Members {
             ))
         })?;
         let all = self.all.iter().map(|(id, _)| (id.clone(), Ok(own.clone())));
-        let mut answers = Answers(all.collect());
+        let mut answers = Responses(all.collect());
         answers.retain(|setting| setting.name == name);
         Ok(answers)
     }
 }
 
-fn settings_in(answer: http::Answer) -> Result<Settings, Miss> {
+fn settings_in(answer: http::HttpResponse) -> Result<Settings, QueryFailure> {
     match answer.status {
-        404 => Err(Miss::Silent(OLDER.to_owned())),
+        404 => Err(QueryFailure::Silent(OLDER.to_owned())),
         status => {
-            let miss = if status < 500 { Miss::Refused } else { Miss::Silent };
+            let miss = if status < 500 { QueryFailure::Refused } else { QueryFailure::Silent };
             // "Nothing was changed" is true only for this member, so remove the phrase.
             let of_member = |why: String| miss(why.replace("Nothing was changed: ", ""));
             let body = answer.success().map_err(of_member)?;
-            serde_json::from_value(body).map_err(|error| Miss::Silent(error.to_string()))
+            serde_json::from_value(body).map_err(|error| QueryFailure::Silent(error.to_string()))
         }
     }
 }

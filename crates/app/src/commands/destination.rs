@@ -56,20 +56,20 @@ pub(crate) fn write<T>(
             "{name} already exists, and {what} never overwrites a file; choose another name"
         )));
     }
-    let made = Partial::create(path)?;
+    let made = PartialFile::create(path)?;
     let filled = fill(&mut &made.file)?;
     made.publish(path)?;
     Ok(Some(filled))
 }
 
 /// A file with a temporary name until it is complete.
-struct Partial {
+struct PartialFile {
     path: PathBuf,
     file: File,
     whole: bool,
 }
 
-impl Partial {
+impl PartialFile {
     fn create(target: &Path) -> Result<Self, Failure> {
         let mut name = target.file_name().unwrap_or_default().to_owned();
         name.push(format!(".partial-{}", std::process::id()));
@@ -93,7 +93,7 @@ impl Partial {
     }
 }
 
-impl Drop for Partial {
+impl Drop for PartialFile {
     fn drop(&mut self) {
         if !self.whole {
             // Ignore a failure to remove the incomplete file, whose name marks it as incomplete.

@@ -23,7 +23,7 @@ use serde_json::json;
 
 use crate::failure::Failure;
 use crate::flags::DOCTOR;
-use crate::output::advice::Advice;
+use crate::output::advice::ConnectionFlags;
 use crate::output::table;
 use crate::output::{self, Output};
 use crate::settings::layers::Layer;
@@ -46,7 +46,7 @@ struct MemberReport {
 /// # Errors
 /// The flags are invalid, the node can't be queried, or a check found a problem.
 pub(crate) fn run(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
-    let advice = Advice::of(DOCTOR, &flags);
+    let advice = ConnectionFlags::of(DOCTOR, &flags);
     let layers = tool::layers(DOCTOR, flags, Protocol::Resp)?;
     let addrs = tool::addrs(&layers)?;
     let login = tool::login(&layers)?;

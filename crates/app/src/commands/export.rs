@@ -7,7 +7,7 @@ use std::io::{self, BufReader, Read, Write};
 use quorate_api::Kind;
 use quorate_api::backup::{ExportOptions, Target};
 use quorate_client::Nodes;
-use quorate_client::halt::{Halt, Outcome};
+use quorate_client::halt::{Outcome, StepError};
 use quorate_client::progress::{Progress, Unit, say};
 use quorate_client::redis::connection::{Connection, Endpoint, encoded};
 use quorate_client::redis::transfer::Transfer;
@@ -32,7 +32,7 @@ const APPEND_ONLY_NOTE: &str = "a server with `appendonly yes` ignores this file
 
 /// A summary of a completed export file.
 #[derive(Default)]
-struct Contents {
+struct ExportSummary {
     version: String,
     servers: Servers,
     keys: u64,
@@ -90,7 +90,7 @@ pub(crate) fn run(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
     })?;
     let omitted = format!("an export does not contain {}", omitted_by(coverage));
     let notes = vec![omitted, APPEND_ONLY_NOTE.to_owned()];
-    let Some(Contents { version, servers, keys, libraries, bytes, left_out }) = written else {
+    let Some(ExportSummary { version, servers, keys, libraries, bytes, left_out }) = written else {
         notes.iter().for_each(|note| say(&format!("note: {note}")));
         return Ok(());
     };
@@ -116,7 +116,7 @@ fn ask(node: &Endpoint, target: Target, consistency: &str) -> Outcome<Connection
     let mut connection = node.connect()?;
     let options =
         ["capa", "eof", "rdb-only", "1", "for", target.name(), "consistency", consistency];
-    let refusal = |why: String| Err(Halt::Failed(why).within(&node.addr));
+    let refusal = |why: String| Err(StepError::Failed(why).within(&node.addr));
     match connection.call(&[&["REPLCONF"][..], &options].concat())? {
         Value::Error(why) if why.contains("unknown command") => {
             return refusal(
@@ -138,7 +138,7 @@ fn ask(node: &Endpoint, target: Target, consistency: &str) -> Outcome<Connection
 }
 
 /// Writes the export to `sink`, and parses the data in passing as a Redis server would.
-fn receive(from: &mut Connection, target: Target, sink: &mut dyn Write) -> Outcome<Contents> {
+fn receive(from: &mut Connection, target: Target, sink: &mut dyn Write) -> Outcome<ExportSummary> {
     let addr = from.addr.clone();
     let transfer = Transfer::begin(from)?;
     let (part, progress) = (io::Cursor::default(), Progress::new());
@@ -146,16 +146,19 @@ fn receive(from: &mut Connection, target: Target, sink: &mut dyn Write) -> Outco
     let read = read(&mut passing, target);
     if let Some(halt) = passing.halt.take_if(|_| !is_broken_off(&read)) {
         return Err(match halt {
-            Halt::Broken(why) => Halt::Failed(format!("{why}; check the node's log for the cause")),
+            StepError::Broken(why) => {
+                StepError::Failed(format!("{why}; check the node's log for the cause"))
+            }
             other => other,
         });
     }
-    let contents = read.map_err(|error| Halt::Failed(error.cause.to_string()).within(&addr))?;
+    let contents =
+        read.map_err(|error| StepError::Failed(error.cause.to_string()).within(&addr))?;
     if let Some(why) = contents.servers.refusal() {
-        return Err(Halt::Failed(why));
+        return Err(StepError::Failed(why));
     }
     if passing.transfer.next_bytes()?.is_some() || contents.bytes != passing.bytes {
-        return Err(Halt::Failed(
+        return Err(StepError::Failed(
             "the node sent unexpected data after the end of the RDB file".into(),
         )
         .within(&addr));
@@ -165,15 +168,15 @@ fn receive(from: &mut Connection, target: Target, sink: &mut dyn Write) -> Outco
     Ok(contents)
 }
 
-fn is_broken_off(read: &Result<Contents, quorate_rdb::Error>) -> bool {
+fn is_broken_off(read: &Result<ExportSummary, quorate_rdb::Error>) -> bool {
     read.as_ref().is_err_and(|error| matches!(error.cause, Cause::BrokenOff(_)))
 }
 
 /// Parses the export. Stops early once no target server could load the file.
-fn read(input: &mut TeeReader<'_>, target: Target) -> Result<Contents, quorate_rdb::Error> {
+fn read(input: &mut TeeReader<'_>, target: Target) -> Result<ExportSummary, quorate_rdb::Error> {
     let mut reader = Reader::new(BufReader::new(input))?;
     let (version, servers) = (reader.version().to_string(), Servers::of(reader.version(), target));
-    let mut contents = Contents { version, servers, ..Contents::default() };
+    let mut contents = ExportSummary { version, servers, ..ExportSummary::default() };
     while !contents.servers.are_none()
         && let Some(item) = reader.next_item()?
     {
@@ -197,11 +200,11 @@ fn read(input: &mut TeeReader<'_>, target: Target) -> Result<Contents, quorate_r
             _ => {}
         }
     }
-    Ok(Contents { bytes: reader.offset(), ..contents })
+    Ok(ExportSummary { bytes: reader.offset(), ..contents })
 }
 
-fn unwritable(error: &io::Error) -> Halt {
-    Halt::Failed(format!("can't write the file: {error}"))
+fn unwritable(error: &io::Error) -> StepError {
+    StepError::Failed(format!("can't write the file: {error}"))
 }
 
 /// A reader that copies all data it reads from a transfer to `sink`.
@@ -212,7 +215,7 @@ struct TeeReader<'a> {
     progress: Progress,
     bytes: u64,
     /// Why reading has failed.
-    halt: Option<Halt>,
+    halt: Option<StepError>,
 }
 
 impl TeeReader<'_> {

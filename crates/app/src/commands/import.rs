@@ -9,16 +9,16 @@ use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use quorate::tls::{Connector, Pair, Secured};
+use quorate::tls::{Connector, Pair, TlsDialer};
 use quorate::{JoinMode, ServerConfig};
 use quorate_api::limits::DATABASES;
 use quorate_client::Login;
-use quorate_client::halt::Halt;
+use quorate_client::halt::StepError;
 use quorate_client::progress::say;
 use quorate_client::redis::connection::Endpoint;
 use quorate_env::mux::Protocol;
 use quorate_env::real::memory;
-use quorate_import::{Mapping, Options, Selection, SourceLocation, UserOptions};
+use quorate_import::{KeyFilter, Mapping, Options, SourceLocation, UserOptions};
 
 pub(crate) use self::backup::coverage as backup_coverage;
 use self::temporary_node::TemporaryNode;
@@ -29,7 +29,7 @@ use crate::flags::IMPORT;
 use crate::output::{self, Output};
 use crate::settings::layers::{Layer, Layers, Source, items};
 use crate::settings::{path, secret, tool};
-use crate::stop::{self, Stop};
+use crate::stop::{self, Shutdown};
 
 /// The flags with which an import destroys data in the cluster, and their effects.
 const DESTRUCTIVE_FLAGS: [(&str, &str); 3] = [
@@ -79,7 +79,7 @@ fn has_cluster(options: &Options) -> bool {
     options.addrs.iter().any(|addr| {
         match options.cluster.at(addr).connect().map(|mut node| node.info("raft")) {
             Ok(Ok(info)) => info.get("raft_role") != Some("waiting"),
-            Err(Halt::Broken(_)) => false,
+            Err(StepError::Broken(_)) => false,
             // The import reports any other error.
             Ok(Err(_)) | Err(_) => true,
         }
@@ -89,7 +89,7 @@ fn has_cluster(options: &Options) -> bool {
 /// Imports from Redis, Valkey or etcd, or checks the source, and prints the report.
 fn import(
     options: Options,
-    stop: &Stop,
+    stop: &Shutdown,
     as_json: bool,
     out: &mut dyn Write,
 ) -> Result<(), Failure> {
@@ -137,7 +137,7 @@ fn confirm(layers: &Layers) -> Result<(), Failure> {
     Ok(())
 }
 
-fn on_signals() -> Result<Stop, Failure> {
+fn on_signals() -> Result<Shutdown, Failure> {
     let stop = stop::on_signals(false, None);
     stop.map_err(|error| Failure::other(format!("can't install signal handlers: {error}")))
 }
@@ -192,7 +192,7 @@ fn options(layers: &Layers) -> Result<Options, Failure> {
         cuts_over,
         scans,
         restarts: layers.is_on("restart")?,
-        selection: Selection::new(mapping, skipped, merges),
+        selection: KeyFilter::new(mapping, skipped, merges),
         users,
         compared_max: compared_max.unwrap_or(u64::MAX),
         spool_dir: layers.parse("spool-dir", path::resolve)?.unwrap_or_default().into(),
@@ -332,7 +332,7 @@ fn server(layers: &Layers, url: &Url) -> Result<Endpoint, Failure> {
             connector = connector.asking_for(quorate_etcd::ALPN);
         }
         let name = name.map_or(url.host.as_str(), |given| given.text);
-        net = Arc::new(Secured::new(net, connector.named_at(&addr, name)));
+        net = Arc::new(TlsDialer::new(net, connector.named_at(&addr, name)));
     } else if ca.is_some() || pair.is_some() || name.is_some() {
         return Err(Failure::usage(
             "the flags --source-tls-* need a SOURCE with rediss:// or etcds://",

@@ -23,13 +23,13 @@ const COUNT_MAX: u64 = 1_000_000;
 /// How much of an entry's content is shown in a table.
 const CONTENT_CHARS: usize = 100;
 
-struct Question {
+struct InspectOptions {
     dir: PathBuf,
     json: bool,
     layers: Layers,
 }
 
-fn question(table: &'static CommandTable, flags: Layer) -> Result<Question, Failure> {
+fn question(table: &'static CommandTable, flags: Layer) -> Result<InspectOptions, Failure> {
     let env = Layer::of_env(table, |name| std::env::var_os(name))?;
     let layers = Layers::new(table, vec![flags, env, Layer::of_defaults(table)]);
     let words = [("table", false), ("json", true)];
@@ -51,7 +51,7 @@ fn question(table: &'static CommandTable, flags: Layer) -> Result<Question, Fail
         }
         dir = directory_of(&dir, shard);
     }
-    Ok(Question { dir, json: json.unwrap_or(false), layers })
+    Ok(InspectOptions { dir, json: json.unwrap_or(false), layers })
 }
 
 /// Returns true if the node in `dir` has recorded that it was permanently removed, or that its
@@ -127,7 +127,7 @@ fn print(lines: &[String], out: &mut dyn Write) -> Result<(), Failure> {
 /// # Errors
 /// The directory can't be read.
 pub(crate) fn log(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
-    let Question { dir, json, layers } = question(INSPECT_LOG, flags)?;
+    let InspectOptions { dir, json, layers } = question(INSPECT_LOG, flags)?;
     let from = layers.parse("from", |text| settings::number(text, 1..=u64::MAX))?;
     let count = layers.parse("count", |text| settings::number(text, 0..=COUNT_MAX))?;
     let view = look(|env| inspect::log(env, &dir, from, count.unwrap_or_default()))?;
@@ -201,7 +201,7 @@ pub(crate) fn log(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
 /// # Errors
 /// The directory can't be read, or there is no snapshot.
 pub(crate) fn snapshot(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
-    let Question { dir, json, .. } = question(INSPECT_SNAPSHOT, flags)?;
+    let InspectOptions { dir, json, .. } = question(INSPECT_SNAPSHOT, flags)?;
     let view = look(|env| inspect::snapshot(env, &dir))?
         .ok_or_else(|| Failure::other(format!("{} holds no snapshot", dir.display())))?;
     if json {
@@ -233,7 +233,7 @@ pub(crate) fn snapshot(flags: Layer, out: &mut dyn Write) -> Result<(), Failure>
 /// # Errors
 /// The directory can't be read.
 pub(crate) fn engine(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
-    let Question { dir, json, .. } = question(INSPECT_ENGINE, flags)?;
+    let InspectOptions { dir, json, .. } = question(INSPECT_ENGINE, flags)?;
     let view = look(|env| inspect::engine(env, &dir))?;
     if json {
         let database = |(db, keys, expiring): &(u8, u64, u64)| {

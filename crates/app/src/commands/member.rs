@@ -9,7 +9,7 @@ use std::io::Write;
 use std::time::Duration;
 
 use quorate_api::{QuorumCheck, duration};
-use quorate_client::http::{Done, Operation, Response, Server, operations};
+use quorate_client::http::{EmptyResponse, Operation, Response, Server, operations};
 use quorate_client::progress::{Progress, Unit};
 use quorate_cluster::documents::members::{Member, Membership};
 use quorate_cluster::documents::node::Node;
@@ -21,11 +21,11 @@ use serde::de::DeserializeOwned;
 use serde_json::json;
 
 use crate::commands::shard::SHARD_VOTER;
-use crate::commands::shard::changes::{self, Watch};
+use crate::commands::shard::changes::{self, Poller};
 use crate::confirmation::{Confirmation, show_dry_run};
 use crate::failure::Failure;
 use crate::flags::table::CommandTable;
-use crate::output::advice::Advice;
+use crate::output::advice::ConnectionFlags;
 use crate::output::table;
 use crate::output::{self, Output};
 use crate::settings::layers::{Layer, Layers};
@@ -43,7 +43,7 @@ const CAUGHT_UP_LAG: u64 = 256;
 /// The request that a command makes.
 #[derive(Debug)]
 struct MemberRequest {
-    operation: Operation<Done>,
+    operation: Operation<EmptyResponse>,
     /// The member that the command removes.
     removes: Option<String>,
     /// The address of the node that replaces a member.
@@ -68,7 +68,11 @@ enum WaitCondition {
 }
 
 impl MemberRequest {
-    fn new(operation: Operation<Done>, done: String, until: Option<WaitCondition>) -> Self {
+    fn new(
+        operation: Operation<EmptyResponse>,
+        done: String,
+        until: Option<WaitCondition>,
+    ) -> Self {
         Self { operation, removes: None, successor: None, done, until }
     }
 }
@@ -101,7 +105,7 @@ pub(crate) fn run(
     flags: Layer,
     out: &mut dyn Write,
 ) -> Result<(), Failure> {
-    let advice = Advice::of(table, &flags);
+    let advice = ConnectionFlags::of(table, &flags);
     let layers = tool::layers(table, flags, Protocol::Http)?;
     let (addrs, login) = (tool::addrs(&layers)?, tool::login(&layers)?);
     let output = output::chosen(&layers)?;
@@ -226,7 +230,7 @@ async fn carry_out(
     output: Output,
     out: &mut dyn Write,
 ) -> Result<(), Failure> {
-    let mut watch = Watch { env, server, others: Vec::new() };
+    let mut watch = Poller { env, server, others: Vec::new() };
     // Read the members first, because the node at `server` may be the one that will be removed.
     let before = watch.members().await;
     let removed = before.as_ref().zip(order.removes.as_ref()).and_then(|(it, name)| it.find(name));
@@ -277,7 +281,7 @@ fn has_spare(view: &Membership) -> bool {
 }
 
 /// Returns a message if `member` has caught up, but the policy keeps it out of the root's voters.
-async fn kept_as_spare(watch: &Watch<'_>, member: &Member, name: &str) -> Option<String> {
+async fn kept_as_spare(watch: &Poller<'_>, member: &Member, name: &str) -> Option<String> {
     if !member.spare || member.replaces.is_some() {
         return None;
     }
@@ -292,7 +296,7 @@ async fn kept_as_spare(watch: &Watch<'_>, member: &Member, name: &str) -> Option
 
 /// Waits until the member has the requested role, and shows the progress. Returns a message if the
 /// member policy assigned a different role.
-async fn wait(watch: &mut Watch<'_>, until: &WaitCondition) -> Result<Option<String>, Failure> {
+async fn wait(watch: &mut Poller<'_>, until: &WaitCondition) -> Result<Option<String>, Failure> {
     let (env, name) = (watch.env, until.member());
     let (mut last_state, mut moved_at) = (None, env.clock.now());
     let mut progress = Progress::new();
@@ -352,7 +356,7 @@ async fn wait(watch: &mut Watch<'_>, until: &WaitCondition) -> Result<Option<Str
 /// Sends `operation` to `member` itself. Returns `None` if the member accepts only Redis clients at
 /// its address, or can't be reached from this host.
 async fn ask_member<T: DeserializeOwned>(
-    watch: &Watch<'_>,
+    watch: &Poller<'_>,
     member: &Member,
     operation: &Operation<T>,
 ) -> Option<T> {
@@ -377,7 +381,7 @@ fn as_known_to(node: Response<Node>, trouble: &str) -> Response<Membership> {
 async fn list(
     env: &Env,
     server: &Server,
-    advice: &Advice,
+    advice: &ConnectionFlags,
     output: Output,
     out: &mut dyn Write,
 ) -> Result<(), Failure> {

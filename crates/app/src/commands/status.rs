@@ -26,7 +26,7 @@ use crate::commands::shard::SHARD_VOTER;
 use crate::commands::watch;
 use crate::failure::Failure;
 use crate::flags::STATUS;
-use crate::output::advice::Advice;
+use crate::output::advice::ConnectionFlags;
 use crate::output::table;
 use crate::output::{self, Output};
 use crate::settings::layers::{Layer, Layers};
@@ -51,7 +51,7 @@ pub(crate) struct StatusOptions {
 /// # Errors
 /// The flags are wrong, the node can't be reached, or the cluster has no leader.
 pub(crate) fn run(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
-    let advice = Advice::of(STATUS, &flags);
+    let advice = ConnectionFlags::of(STATUS, &flags);
     let layers = tool::layers(STATUS, flags, Protocol::Resp)?;
     let question = check(&layers)?;
     let executor = Executor::new()?;

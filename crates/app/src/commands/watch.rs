@@ -19,7 +19,7 @@ use crate::commands::status::own::{self, Row, SelfReport};
 use crate::commands::status::shards;
 use crate::failure::Failure;
 use crate::output::Output;
-use crate::output::advice::Advice;
+use crate::output::advice::ConnectionFlags;
 use crate::output::table;
 
 /// Moves the cursor to the corner and clears the rest of the screen. Earlier text is overwritten,
@@ -72,7 +72,7 @@ impl Rates {
 pub(crate) async fn run(
     env: &Env,
     question: &StatusOptions,
-    advice: &Advice,
+    advice: &ConnectionFlags,
     interval: Duration,
     out: &mut dyn Write,
 ) -> Result<(), Failure> {
@@ -116,7 +116,7 @@ fn show(
     look: Result<&PollResult, &String>,
     [writes, reads]: [&Plot; 2],
     output: Output,
-    advice: &Advice,
+    advice: &ConnectionFlags,
     out: &mut dyn Write,
 ) -> Result<(), Failure> {
     match output {

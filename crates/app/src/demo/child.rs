@@ -26,7 +26,7 @@ use super::pipe::{self, Member, Message, Orders, Sample, State};
 use crate::failure::Failure;
 use crate::platform;
 use crate::serve::allocator;
-use crate::serve::{self, Harness};
+use crate::serve::{self, NodeHooks};
 use crate::settings::layers::Layer;
 use clock::{SlowClock, Speed};
 use net::FaultyNet;
@@ -79,7 +79,7 @@ pub(crate) fn run(flags: Layer, version: &'static str, out: &mut dyn Write) -> R
     // A write fails only if the demo has exited, which also closes standard input.
     spawn("samples", move || drop(queued.iter().try_for_each(|line| output.write_all(&line))))
         .map_err(failed)?;
-    serve::run_in(Some(&DemoHarness { orders, speed, samples }), flags, version, out)
+    serve::run_in(Some(&DemoHooks { orders, speed, samples }), flags, version, out)
 }
 
 fn spawn(name: &str, work: impl FnOnce() + Send + 'static) -> io::Result<()> {
@@ -110,13 +110,13 @@ fn follow_orders(orders: watch::Sender<Orders>, speed: &watch::Sender<Speed>) {
     }
 }
 
-struct DemoHarness {
+struct DemoHooks {
     orders: watch::Receiver<Orders>,
     speed: watch::Receiver<Speed>,
     samples: mpsc::SyncSender<Vec<u8>>,
 }
 
-impl Harness for DemoHarness {
+impl NodeHooks for DemoHooks {
     fn surround(&self, env: Env) -> Env {
         let clock = Arc::new(SlowClock { real: env.clock, speed: self.speed.clone() });
         let net = Arc::new(FaultyNet { real: env.net, orders: self.orders.clone() });

@@ -12,7 +12,7 @@ use quorate_env::Env;
 use rustix::process::Signal;
 
 use super::history::History;
-use super::ledger::Ledger;
+use super::ledger::WriteTracker;
 use super::nodes::{self, Node, Nodes, Process};
 use super::pipe::{Member, Orders, State};
 use super::plan::{NODES_MAX, Plan};
@@ -26,7 +26,7 @@ const FOREIGN_PAUSE: Duration = Duration::from_millis(250);
 const NEWS_MAX: usize = 100;
 
 /// The drill state shared by all tasks. It must not be borrowed across an `await`.
-pub(super) type SharedDrill = Rc<RefCell<Drill>>;
+pub(super) type SharedDemo = Rc<RefCell<DemoState>>;
 
 /// What the user can do to a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -40,10 +40,10 @@ pub(super) enum Action {
 }
 
 #[derive(Debug)]
-pub(super) struct Drill {
+pub(super) struct DemoState {
     pub(super) nodes: Nodes,
     pub(super) history: History,
-    pub(super) ledger: Ledger,
+    pub(super) write_tracker: WriteTracker,
     /// True if the user has selected slow motion, which applies only while the web page is open.
     pub(super) wants_slow: bool,
     /// The state, from INFO, of members that the demo did not start. They accept no control
@@ -63,7 +63,7 @@ pub(super) struct Drill {
 }
 
 /// Starts the tasks that keep `drill` up to date.
-pub(super) fn start(env: &Env, drill: &SharedDrill) {
+pub(super) fn start(env: &Env, drill: &SharedDemo) {
     let tended = Rc::clone(drill);
     env.tasks.spawn(Box::pin(async move {
         loop {
@@ -74,7 +74,7 @@ pub(super) fn start(env: &Env, drill: &SharedDrill) {
     env.tasks.spawn(Box::pin(look_for_foreign(env.clone(), Rc::clone(drill))));
 }
 
-async fn look_for_foreign(env: Env, drill: SharedDrill) {
+async fn look_for_foreign(env: Env, drill: SharedDemo) {
     loop {
         let mut addrs: BTreeMap<_, _> = drill.borrow().nodes.addrs().into_iter().collect();
         addrs.extend(drill.borrow().members().iter().map(|it| (it.id.clone(), it.addr.clone())));
@@ -100,14 +100,14 @@ pub(super) fn now_us() -> u64 {
     u64::try_from(UNIX_EPOCH.elapsed().unwrap_or_default().as_micros()).unwrap_or(u64::MAX)
 }
 
-impl Drill {
+impl DemoState {
     /// Creates a drill for `nodes`, which are already running.
     pub(super) fn new(plan: Plan, nodes: Nodes) -> Self {
         let started_us = now_us();
         Self {
             nodes,
             history: History::default(),
-            ledger: Ledger::new(started_us),
+            write_tracker: WriteTracker::new(started_us),
             wants_slow: true,
             foreign: BTreeMap::new(),
             last_foreign: BTreeMap::new(),
@@ -281,7 +281,7 @@ impl Drill {
     /// No write has been lost, so there is nothing to reset.
     pub(super) fn count_again(&mut self) -> Result<(), String> {
         let lost = self
-            .ledger
+            .write_tracker
             .count_again()
             .ok_or("no write is lost, so there is no need to reset the counters")?;
         self.tell(

@@ -45,7 +45,7 @@ pub(super) struct Counts {
 }
 
 #[derive(Debug)]
-pub(super) struct Ledger {
+pub(super) struct WriteTracker {
     pub(super) counts: Counts,
     /// The node that has answered the last read, and when, in Unix microseconds.
     pub(super) last_read: Option<(String, u64)>,
@@ -58,7 +58,7 @@ pub(super) struct Ledger {
     writes: BTreeMap<u64, Status>,
 }
 
-impl Ledger {
+impl WriteTracker {
     /// Creates a ledger. `first` must exceed the sequence numbers of earlier demos, or their writes
     /// would be mistaken for ours.
     pub(super) fn new(first: u64) -> Self {
@@ -166,76 +166,80 @@ impl Ledger {
 mod tests {
     use super::*;
 
-    fn write(ledger: &mut Ledger, outcome: Outcome) -> u64 {
-        let number = ledger.begin_write().unwrap();
-        ledger.end_write(number, outcome);
+    fn write(write_tracker: &mut WriteTracker, outcome: Outcome) -> u64 {
+        let number = write_tracker.begin_write().unwrap();
+        write_tracker.end_write(number, outcome);
         number
     }
 
     #[test]
     fn only_acknowledged_writes_that_a_read_has_missed_are_lost() {
-        let mut ledger = Ledger::new(5000);
-        let kept = write(&mut ledger, Outcome::Acknowledged);
-        let removed = write(&mut ledger, Outcome::Acknowledged);
-        write(&mut ledger, Outcome::Unknown);
-        write(&mut ledger, Outcome::Refused);
-        assert_eq!(ledger.counts.verified, 0);
-        ledger.check(&ledger.expected(), &[kept, removed].into());
-        assert_eq!((ledger.counts.verified, ledger.counts.lost), (2, 0));
+        let mut write_tracker = WriteTracker::new(5000);
+        let kept = write(&mut write_tracker, Outcome::Acknowledged);
+        let removed = write(&mut write_tracker, Outcome::Acknowledged);
+        write(&mut write_tracker, Outcome::Unknown);
+        write(&mut write_tracker, Outcome::Refused);
+        assert_eq!(write_tracker.counts.verified, 0);
+        write_tracker.check(&write_tracker.expected(), &[kept, removed].into());
+        assert_eq!((write_tracker.counts.verified, write_tracker.counts.lost), (2, 0));
 
-        let expected = ledger.expected();
-        let during_the_read = write(&mut ledger, Outcome::Acknowledged);
-        ledger.check(&expected, &[kept].into());
-        assert_eq!((ledger.counts.verified, ledger.counts.lost), (1, 1));
-        ledger.check(&ledger.expected(), &[kept, during_the_read].into());
+        let expected = write_tracker.expected();
+        let during_the_read = write(&mut write_tracker, Outcome::Acknowledged);
+        write_tracker.check(&expected, &[kept].into());
+        assert_eq!((write_tracker.counts.verified, write_tracker.counts.lost), (1, 1));
+        write_tracker.check(&write_tracker.expected(), &[kept, during_the_read].into());
         let answers = Counts { acknowledged: 3, unknown: 1, refused: 1, ..Counts::default() };
-        assert_eq!(ledger.counts, Counts { verified: 2, lost: 1, ..answers });
+        assert_eq!(write_tracker.counts, Counts { verified: 2, lost: 1, ..answers });
     }
 
     #[test]
     fn a_counter_reset_separates_old_losses_from_new_ones() {
-        let mut ledger = Ledger::new(5000);
-        let kept = write(&mut ledger, Outcome::Acknowledged);
-        write(&mut ledger, Outcome::Acknowledged);
-        assert_eq!(ledger.count_again(), None);
-        ledger.check(&ledger.expected(), &[kept].into());
-        write(&mut ledger, Outcome::Acknowledged);
-        let (pending, read_under_way) = (ledger.begin_write().unwrap(), ledger.expected());
+        let mut write_tracker = WriteTracker::new(5000);
+        let kept = write(&mut write_tracker, Outcome::Acknowledged);
+        write(&mut write_tracker, Outcome::Acknowledged);
+        assert_eq!(write_tracker.count_again(), None);
+        write_tracker.check(&write_tracker.expected(), &[kept].into());
+        write(&mut write_tracker, Outcome::Acknowledged);
+        let (pending, read_under_way) =
+            (write_tracker.begin_write().unwrap(), write_tracker.expected());
 
-        assert_eq!(ledger.count_again(), Some(1));
-        ledger.check(&read_under_way, &BTreeSet::new());
-        assert_eq!(ledger.counts, Counts { pending: 1, lost_before: 1, ..Counts::default() });
-        ledger.end_write(pending, Outcome::Acknowledged);
-        ledger.check(&ledger.expected(), &BTreeSet::new());
-        assert_eq!(ledger.count_again(), Some(1));
-        assert_eq!(ledger.counts.lost_before, 2);
+        assert_eq!(write_tracker.count_again(), Some(1));
+        write_tracker.check(&read_under_way, &BTreeSet::new());
+        assert_eq!(
+            write_tracker.counts,
+            Counts { pending: 1, lost_before: 1, ..Counts::default() }
+        );
+        write_tracker.end_write(pending, Outcome::Acknowledged);
+        write_tracker.check(&write_tracker.expected(), &BTreeSet::new());
+        assert_eq!(write_tracker.count_again(), Some(1));
+        assert_eq!(write_tracker.counts.lost_before, 2);
     }
 
     #[test]
     fn the_store_stays_small_and_what_is_deleted_is_not_lost() {
-        let (mut ledger, mut store) = (Ledger::new(5000), BTreeSet::from([17]));
+        let (mut write_tracker, mut store) = (WriteTracker::new(5000), BTreeSet::from([17]));
         for round in 1..=10 * KEPT {
-            store.insert(write(&mut ledger, Outcome::Acknowledged));
+            store.insert(write(&mut write_tracker, Outcome::Acknowledged));
             if round % 50 == 0 {
-                ledger.check(&ledger.expected(), &store);
-                if let Some(floor) = ledger.begin_trim() {
+                write_tracker.check(&write_tracker.expected(), &store);
+                if let Some(floor) = write_tracker.begin_trim() {
                     store = store.split_off(&floor);
-                    ledger.end_trim(floor);
+                    write_tracker.end_trim(floor);
                 }
             }
-            assert!(store.len().max(ledger.writes.len()) as u64 <= KEPT + 2 * TRIM_STEP);
+            assert!(store.len().max(write_tracker.writes.len()) as u64 <= KEPT + 2 * TRIM_STEP);
         }
         assert!(!store.contains(&17), "what an earlier demo has left is deleted");
-        assert_eq!((ledger.counts.verified, ledger.counts.lost), (10 * KEPT, 0));
+        assert_eq!((write_tracker.counts.verified, write_tracker.counts.lost), (10 * KEPT, 0));
     }
 
     #[test]
     fn writing_stops_before_anything_is_deleted_unread() {
-        let mut ledger = Ledger::new(5000);
+        let mut write_tracker = WriteTracker::new(5000);
         for _ in 0..2 * KEPT {
-            write(&mut ledger, Outcome::Acknowledged);
+            write(&mut write_tracker, Outcome::Acknowledged);
         }
-        assert_eq!(ledger.begin_trim(), Some(5000));
-        assert_eq!(ledger.begin_write(), None);
+        assert_eq!(write_tracker.begin_trim(), Some(5000));
+        assert_eq!(write_tracker.begin_write(), None);
     }
 }

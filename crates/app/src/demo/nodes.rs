@@ -72,7 +72,7 @@ pub(super) enum Process {
 
 /// A process that has ended.
 #[derive(Debug)]
-pub(super) struct Ended {
+pub(super) struct ProcessExit {
     /// The node's name.
     pub(super) id: String,
     /// A message that names the node and describes how it exited.
@@ -174,7 +174,7 @@ impl Node {
     }
 
     /// Returns how the process exited, if it has. Each exit is reported only once.
-    fn ended(&mut self) -> Option<Ended> {
+    fn ended(&mut self) -> Option<ProcessExit> {
         if self.has_ended {
             return None;
         }
@@ -185,10 +185,10 @@ impl Node {
         if inspect::was_removed(&self.dir) {
             self.is_removed = true;
             let how = format!("{} was removed from the cluster, and has exited", self.id);
-            return Some(Ended { id, how, command: None });
+            return Some(ProcessExit { id, how, command: None });
         }
         let how = format!("{} {}", self.id, self.how(status));
-        Some(Ended { id, how, command: Some(self.command.clone()) })
+        Some(ProcessExit { id, how, command: Some(self.command.clone()) })
     }
 
     fn how(&self, status: ExitStatus) -> String {
@@ -243,7 +243,7 @@ impl Nodes {
     }
 
     /// The nodes whose processes have ended since the last call.
-    pub(super) fn ended(&mut self) -> Vec<Ended> {
+    pub(super) fn ended(&mut self) -> Vec<ProcessExit> {
         self.0.iter_mut().filter_map(Node::ended).collect()
     }
 

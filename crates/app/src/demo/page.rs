@@ -10,7 +10,7 @@ use quorate_http::{Denial, Page};
 use serde_json::{Value, json};
 
 use super::child::{LINK_DELAY, SLOWDOWN};
-use super::drill::{self, Action, Drill, SharedDrill};
+use super::drill::{self, Action, DemoState, SharedDemo};
 use super::nodes::Process;
 
 /// Further connections are closed at once. A browser opens up to six.
@@ -39,7 +39,7 @@ const FILES: &[(&str, &str)] = files![
 ];
 
 /// Serves the page for ever.
-pub(super) async fn serve(env: Env, mut listener: Box<dyn Listener>, drill: SharedDrill) {
+pub(super) async fn serve(env: Env, mut listener: Box<dyn Listener>, drill: SharedDemo) {
     let page = Rc::new(Page::new(INDEX, FILES));
     loop {
         let Ok(stream) = poll_fn(|cx| listener.poll_accept(cx)).await else {
@@ -57,7 +57,7 @@ pub(super) async fn serve(env: Env, mut listener: Box<dyn Listener>, drill: Shar
     }
 }
 
-fn answer(drill: &mut Drill, path: &str) -> Result<Value, Denial> {
+fn answer(drill: &mut DemoState, path: &str) -> Result<Value, Denial> {
     let segments: Vec<&str> = path.split('/').collect();
     match segments[..] {
         ["", "drill", "watch", seen] => {
@@ -88,7 +88,7 @@ fn answer(drill: &mut Drill, path: &str) -> Result<Value, Denial> {
 
 /// Returns the state that the page renders, with the events and messages after sequence number
 /// `seen`. `web/state.js` defines the types.
-fn state(drill: &Drill, seen: u64) -> Value {
+fn state(drill: &DemoState, seen: u64) -> Value {
     let own = drill.nodes.iter().map(|node| {
         let foreign = drill.foreign.get(&node.id);
         json!({
@@ -123,8 +123,8 @@ fn state(drill: &Drill, seen: u64) -> Value {
         "has_space": drill.has_space(),
         "voters": members.iter().filter(|member| member.is_voter).count(),
         "nodes": own.chain(others).collect::<Vec<_>>(),
-        "writes": drill.ledger.counts,
-        "last_read": drill.ledger.last_read,
+        "writes": drill.write_tracker.counts,
+        "last_read": drill.write_tracker.last_read,
         "events": drill.history.events(seen),
         "messages": drill.history.messages(seen),
     })

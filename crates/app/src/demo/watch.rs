@@ -7,7 +7,7 @@ use std::time::Instant;
 use quorate_client::report::Report;
 use quorate_env::Env;
 
-use super::drill::SharedDrill;
+use super::drill::SharedDemo;
 use super::nodes;
 use crate::commands::status::shards;
 
@@ -25,7 +25,7 @@ enum NodeState {
 
 /// The last known state of all nodes.
 #[derive(Debug)]
-pub(super) struct Watch {
+pub(super) struct ClusterState {
     since: Instant,
     seen: BTreeMap<String, NodeState>,
     members: Members,
@@ -71,7 +71,7 @@ impl Members {
     }
 }
 
-impl Watch {
+impl ClusterState {
     /// Begins with the members in the leader's `report`.
     pub(super) fn new(report: &Report) -> Self {
         let (members, leaders) = (Members::of(report), shards::leaders(&[report]));
@@ -79,7 +79,7 @@ impl Watch {
     }
 
     /// Checks all nodes, and returns messages about changes.
-    pub(super) async fn look(&mut self, env: &Env, drill: &SharedDrill) -> Vec<String> {
+    pub(super) async fn look(&mut self, env: &Env, drill: &SharedDemo) -> Vec<String> {
         let mut news = drill.borrow_mut().take_news();
         let addrs = drill.borrow().nodes.addrs();
         let mut reports = Vec::new();

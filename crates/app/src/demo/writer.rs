@@ -5,12 +5,12 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 
-use quorate_client::redis::{Unanswered, call_once};
+use quorate_client::redis::{CommandError, call_once};
 use quorate_env::Env;
 use quorate_resp::Value;
 use tokio::time::sleep;
 
-use super::drill::SharedDrill;
+use super::drill::SharedDemo;
 use super::ledger::Outcome;
 
 /// The test writer uses the last database, so that KEYS and DBSIZE in database 0 show only the
@@ -37,22 +37,23 @@ const READ_PATIENCE: Duration = Duration::from_secs(4);
 const CLEAN_UP_PATIENCE: Duration = Duration::from_secs(5);
 
 /// Starts the tasks that write and read.
-pub(super) fn start(env: &Env, drill: &SharedDrill) {
+pub(super) fn start(env: &Env, drill: &SharedDemo) {
     env.tasks.spawn(Box::pin(keep_writing(env.clone(), Rc::clone(drill))));
     env.tasks.spawn(Box::pin(keep_reading(env.clone(), Rc::clone(drill))));
 }
 
 /// Deletes the test key. Without a majority the key remains, until the next demo's writer deletes
 /// its content.
-pub(super) async fn clean_up(env: &Env, drill: &SharedDrill) {
-    if !drill.borrow().ledger.has_written() {
+pub(super) async fn clean_up(env: &Env, drill: &SharedDemo) {
+    if !drill.borrow().write_tracker.has_written() {
         return;
     }
     let deadline = Instant::now() + CLEAN_UP_PATIENCE;
     while let Some(remaining) = deadline.checked_duration_since(Instant::now()) {
         // Order matters: each write has its own connection, so a pending write could arrive after
         // the DEL and create the key again. A write to a paused node can stay pending, though.
-        let may_delete = !drill.borrow().ledger.has_pending() || remaining < CLEAN_UP_PATIENCE / 2;
+        let may_delete =
+            !drill.borrow().write_tracker.has_pending() || remaining < CLEAN_UP_PATIENCE / 2;
         let leader = drill.borrow().leaders().pop();
         if may_delete
             && let Some((_, addr)) = leader
@@ -65,7 +66,7 @@ pub(super) async fn clean_up(env: &Env, drill: &SharedDrill) {
 }
 
 /// Writes to every node that believes it leads, as clients on both sides of a partition would.
-async fn keep_writing(env: Env, drill: SharedDrill) {
+async fn keep_writing(env: Env, drill: SharedDemo) {
     let mut last = Instant::now();
     // Each write that waits for a node holds a reference.
     let mut waiting: BTreeMap<String, Rc<()>> = BTreeMap::new();
@@ -82,13 +83,13 @@ async fn keep_writing(env: Env, drill: SharedDrill) {
             if Rc::strong_count(place) > PENDING_MAX {
                 continue;
             }
-            let Some(number) = drill.borrow_mut().ledger.begin_write() else { continue };
+            let Some(number) = drill.borrow_mut().write_tracker.begin_write() else { continue };
             let (place, own_env, drill) = (Rc::clone(place), env.clone(), Rc::clone(&drill));
             env.tasks.spawn(Box::pin(async move {
                 let text = number.to_string();
                 let command = ["ZADD", KEY, &text, &text];
                 let outcome = outcome(call(&own_env, &addr, &command, WRITE_PATIENCE).await);
-                drill.borrow_mut().ledger.end_write(number, outcome);
+                drill.borrow_mut().write_tracker.end_write(number, outcome);
                 drop(place);
             }));
         }
@@ -104,26 +105,26 @@ fn outcome(reply: Result<Value, Outcome>) -> Outcome {
     }
 }
 
-async fn keep_reading(env: Env, drill: SharedDrill) {
+async fn keep_reading(env: Env, drill: SharedDemo) {
     loop {
         let pause = if drill.borrow().is_slow() { SLOW_READ_PAUSE } else { READ_PAUSE };
         sleep(pause).await;
         let leader = drill.borrow().leaders().pop().filter(|_| drill.borrow().is_watched());
         let Some((id, addr)) = leader else { continue };
-        let expected = drill.borrow().ledger.expected();
+        let expected = drill.borrow().write_tracker.expected();
         // A failed read verifies nothing. The page shows the age of the last successful read.
         let reply = call(&env, &addr, &["ZRANGE", KEY, "0", "-1"], READ_PATIENCE).await;
         let Ok(Value::Array(members)) = reply else { continue };
         let trim = {
-            let ledger = &mut drill.borrow_mut().ledger;
-            ledger.check(&expected, &members.iter().filter_map(number).collect());
-            ledger.last_read = Some((id, env.clock.wall_us()));
-            ledger.begin_trim()
+            let write_tracker = &mut drill.borrow_mut().write_tracker;
+            write_tracker.check(&expected, &members.iter().filter_map(number).collect());
+            write_tracker.last_read = Some((id, env.clock.wall_us()));
+            write_tracker.begin_trim()
         };
         if let Some(floor) = trim {
             let command = ["ZREMRANGEBYSCORE", KEY, "-inf", &format!("({floor}")];
             if let Ok(Value::Int(_)) = call(&env, &addr, &command, READ_PATIENCE).await {
-                drill.borrow_mut().ledger.end_trim(floor);
+                drill.borrow_mut().write_tracker.end_trim(floor);
             }
         }
     }
@@ -145,8 +146,8 @@ async fn call(
     patience: Duration,
 ) -> Result<Value, Outcome> {
     call_once(env, (addr, DATABASE), command, patience).await.map_err(|why| match why {
-        Unanswered::NotSent => Outcome::Refused,
-        Unanswered::Unknown => Outcome::Unknown,
+        CommandError::NotSent => Outcome::Refused,
+        CommandError::Unknown => Outcome::Unknown,
     })
 }
 

@@ -36,14 +36,14 @@ const WAY_IN: [&str; 11] = [
 /// The connection flags on the user's command line, each with its name and shell-quoted form.
 /// Environment variables are omitted, because the next command inherits them.
 #[derive(Debug, Default)]
-pub(crate) struct Advice(Vec<(&'static str, String)>);
+pub(crate) struct ConnectionFlags(Vec<(&'static str, String)>);
 
 /// Returns false for `serve`, whose flags have the same names but different meanings.
 fn is_client(table: &CommandTable) -> bool {
     table.name != "serve"
 }
 
-impl Advice {
+impl ConnectionFlags {
     /// Collects the connection flags from the `flags` given to the command `table`.
     pub(crate) fn of(table: &CommandTable, flags: &Layer) -> Self {
         let leads_in = |flag: &&Flag| {

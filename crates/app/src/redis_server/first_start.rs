@@ -12,15 +12,15 @@ use std::process::Command;
 use quorate::ServerConfig;
 use quorate_api::{EvictionPolicy, Status};
 use quorate_env::real::memory;
-use quorate_import::{Options, Report, Selection, SourceLocation};
+use quorate_import::{KeyFilter, Options, Report, SourceLocation};
 
 use super::data_files::{at, sync_dir};
 use super::known_files::KnownFiles;
-use super::memory_fit::{self, MemoryFit};
+use super::memory_fit::{self, MemoryLimits};
 use super::translation::RedisConfig;
 use crate::commands::import::temporary_node::TemporaryNode;
 use crate::failure::Failure;
-use crate::stop::{self, Stop};
+use crate::stop::{self, Shutdown};
 
 /// How an import reports that it has reached the memory limit.
 const OUT_OF_MEMORY: &str = "OOM command not allowed";
@@ -66,7 +66,7 @@ fn create_data_dir(
     source: &Path,
     known: &KnownFiles,
     mut config: ServerConfig,
-    stop: &Stop,
+    stop: &Shutdown,
 ) -> Result<(), String> {
     let files = &redis.files;
     let (temporary, data_dir) = (files.dir.join("quorate.importing"), files.data_dir());
@@ -74,11 +74,11 @@ fn create_data_dir(
     // Without `maxmemory`, Redis never evicts, whatever its policy.
     let has_limit = redis.flags.get("max-memory").is_some();
     let redis_bytes = memory_fit::used_by_redis(files, source).filter(|_| has_limit);
-    let fit = MemoryFit::new(&config.node, memory::default_limit(), redis_bytes);
+    let fit = MemoryLimits::new(&config.node, memory::default_limit(), redis_bytes);
     // The configured limit and eviction policy apply from the next start on.
     config.node.eviction_policy = EvictionPolicy::NoEviction;
     config.node.max_memory_bytes = fit.import_limit();
-    let job = Job { source: &files.import_path(source), dir: &temporary, config, stop };
+    let job = ImportJob { source: &files.import_path(source), dir: &temporary, config, stop };
     let report = job.copy_within(fit).inspect_err(|_| {
         // This only frees disk space. The next start deletes whatever remains.
         drop(fs::remove_dir_all(&temporary));
@@ -97,36 +97,36 @@ fn create_data_dir(
 }
 
 /// The import of one source into the temporary directory.
-struct Job<'a> {
+struct ImportJob<'a> {
     source: &'a Path,
     dir: &'a Path,
     config: ServerConfig,
-    stop: &'a Stop,
+    stop: &'a Shutdown,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Pass {
+enum ImportPass {
     /// Only reads the source, to estimate its size.
     Check,
     /// Copies this percentage of the keys.
     Copy(u64),
 }
 
-impl Job<'_> {
+impl ImportJob<'_> {
     /// Imports the source as far as `fit` permits, and returns the import's report.
-    fn copy_within(&self, fit: MemoryFit) -> Result<String, String> {
+    fn copy_within(&self, fit: MemoryLimits) -> Result<String, String> {
         let mut percent = 100;
         if fit.is_full_cache {
-            let (report, status) = self.run(Pass::Check)?;
+            let (report, status) = self.run(ImportPass::Check)?;
             if is_in_memory(&status) {
                 percent = fit.kept_percent(report.memory_bytes());
             }
         }
         let (report, status) = loop {
-            match self.run(Pass::Copy(percent)) {
+            match self.run(ImportPass::Copy(percent)) {
                 Err(why) if !why.contains(OUT_OF_MEMORY) => return Err(why),
                 Err(_) if fit.is_full_cache && percent > 1 => percent = percent * 3 / 4,
-                Err(_) => return Err(fit.overflow(self.run(Pass::Check)?.0.memory_bytes())),
+                Err(_) => return Err(fit.overflow(self.run(ImportPass::Check)?.0.memory_bytes())),
                 Ok(done) => break done,
             }
         };
@@ -149,7 +149,7 @@ impl Job<'_> {
     }
 
     /// Starts an empty node, runs one pass, and stops the node. Also returns its last status.
-    fn run(&self, pass: Pass) -> Result<(Report, Status), String> {
+    fn run(&self, pass: ImportPass) -> Result<(Report, Status), String> {
         if fs::exists(self.dir).map_err(at(self.dir))? {
             fs::remove_dir_all(self.dir).map_err(at(self.dir))?;
         }
@@ -159,14 +159,14 @@ impl Job<'_> {
             is_etcd: false,
             cluster: node.cluster.clone(),
             addrs: node.addrs.clone(),
-            checks: pass == Pass::Check,
+            checks: pass == ImportPass::Check,
             follows: false,
             cuts_over: false,
             scans: false,
             restarts: false,
             selection: match pass {
-                Pass::Check => Selection::default(),
-                Pass::Copy(percent) => Selection::sample(percent),
+                ImportPass::Check => KeyFilter::default(),
+                ImportPass::Copy(percent) => KeyFilter::sample(percent),
             },
             users: None,
             compared_max: u64::MAX,

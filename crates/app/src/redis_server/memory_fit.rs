@@ -23,7 +23,7 @@ const SAMPLE_PERCENT: u64 = 80;
 
 /// The memory limits of a first start.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct MemoryFit {
+pub(super) struct MemoryLimits {
     /// `maxmemory`, or else `host_bytes`.
     limit_bytes: u64,
     /// The default limit for the memory of this host or container.
@@ -32,7 +32,7 @@ pub(super) struct MemoryFit {
     pub(super) is_full_cache: bool,
 }
 
-impl MemoryFit {
+impl MemoryLimits {
     /// `redis_bytes` is Redis' memory usage, if that is known and Redis had a limit.
     pub(super) fn new(
         node: &quorate_node::Config,
@@ -70,7 +70,7 @@ impl MemoryFit {
         ))
     }
 
-    /// Returns the error for an import that has reached [`MemoryFit::import_limit`].
+    /// Returns the error for an import that has reached [`MemoryLimits::import_limit`].
     pub(super) fn overflow(self, estimated_bytes: u64) -> String {
         // The estimate omits the commands of an append-only file, and can be a quarter too low.
         let needed_bytes = estimated_bytes.max(self.import_limit()) / 3 * 4;
@@ -115,11 +115,11 @@ fn recorded_usage(file: &Path) -> Option<u64> {
 mod tests {
     use super::*;
 
-    fn fit(policy: &str, redis_mb: Option<u64>) -> MemoryFit {
+    fn fit(policy: &str, redis_mb: Option<u64>) -> MemoryLimits {
         let mut node = quorate_node::Config::new("n1", "data");
         node.max_memory_bytes = 200 * MB;
         node.eviction_policy = EvictionPolicy::parse(policy.as_bytes()).unwrap();
-        MemoryFit::new(&node, 192 * MB, redis_mb.map(|mb| mb * MB))
+        MemoryLimits::new(&node, 192 * MB, redis_mb.map(|mb| mb * MB))
     }
 
     #[test]

@@ -22,7 +22,7 @@ const NEW_FILE_MODE: u32 = 0o666;
 const NEW_DIR_MODE: u32 = 0o755;
 
 /// A save of one kind of file that only has to be renamed.
-pub(super) struct Replacement {
+pub(super) struct PendingRename {
     pub(super) partial: PathBuf,
     pub(super) target: PathBuf,
     /// The files that the old manifest lists.
@@ -68,7 +68,8 @@ impl DataFiles {
     /// Replaces the files of this `kind` with `export`. Order matters: after a crash at any point,
     /// the next start must recognize the published files.
     pub(super) fn publish(&self, kind: FileKind, export: &Path) -> Result<(), String> {
-        let Replacement { partial, target, superseded } = self.prepare_replacement(kind, export)?;
+        let PendingRename { partial, target, superseded } =
+            self.prepare_replacement(kind, export)?;
         fs::rename(partial, &target).map_err(at(&target))?;
         sync_dir(target.parent().unwrap_or(&self.dir))?;
         let mut known = KnownFiles::read(self)?;
@@ -83,19 +84,19 @@ impl DataFiles {
         &self,
         kind: FileKind,
         export: &Path,
-    ) -> Result<Replacement, String> {
+    ) -> Result<PendingRename, String> {
         let source = self.locate(kind)?;
         let replacement = match (kind, &source) {
             (FileKind::Dump, _) => {
                 let target = self.dump();
                 fs::set_permissions(export, self.permissions_like(&target)?).map_err(at(export))?;
-                Replacement { partial: export.to_owned(), target, superseded: Vec::new() }
+                PendingRename { partial: export.to_owned(), target, superseded: Vec::new() }
             }
             // A server from before Redis 7 would ignore a directory, and load the old file.
             (FileKind::AppendOnly, Some(file)) if !file.is_dir() => {
                 let partial = partial_of(file);
                 write_file(&partial, open(export)?, self.permissions_like(file)?)?;
-                Replacement { partial, target: file.clone(), superseded: Vec::new() }
+                PendingRename { partial, target: file.clone(), superseded: Vec::new() }
             }
             (FileKind::AppendOnly, _) => self.prepare_manifest(export)?,
         };
@@ -113,7 +114,7 @@ impl DataFiles {
 
     /// Adds a copy of `export` to the append-only directory, and writes the manifest for that copy.
     /// With a link instead of a copy, overwriting the RDB file would change the base too.
-    fn prepare_manifest(&self, export: &Path) -> Result<Replacement, String> {
+    fn prepare_manifest(&self, export: &Path) -> Result<PendingRename, String> {
         let dir = self.dir.join(&self.append_dir_name);
         if !fs::exists(&dir).map_err(at(&dir))? {
             fs::create_dir(&dir).map_err(at(&dir))?;
@@ -134,7 +135,11 @@ impl DataFiles {
         let partial = dir.join(partial);
         write_file(&partial, manifest.as_bytes(), permissions)?;
         sync_dir(&dir)?;
-        Ok(Replacement { partial, target, superseded: self.loaded_files(&dir).unwrap_or_default() })
+        Ok(PendingRename {
+            partial,
+            target,
+            superseded: self.loaded_files(&dir).unwrap_or_default(),
+        })
     }
 
     /// Removes what interrupted saves have left in the append-only directory.
@@ -169,7 +174,7 @@ impl DataFiles {
     }
 
     /// Keeps the file or directory `source`, which this node has not written, under a new name.
-    fn keep_original(&self, source: &Path, replacement: &Replacement) -> Result<(), String> {
+    fn keep_original(&self, source: &Path, replacement: &PendingRename) -> Result<(), String> {
         let kept = unused_name(source)?;
         if source.is_dir() {
             fs::create_dir(&kept).map_err(at(&kept))?;

@@ -50,7 +50,7 @@ impl Moment {
     }
 }
 
-struct Points {
+struct Failpoints {
     data_dir: PathBuf,
     armed: Option<(String, u64)>,
     arrivals: Option<Mutex<File>>,
@@ -70,7 +70,7 @@ pub(crate) fn armed(env: Env, data_dir: &Path) -> io::Result<Env> {
     }
     tracing::warn!(?armed, "this build has failpoints: it is for tests only");
     let (data_dir, counts) = (data_dir.to_owned(), Mutex::default());
-    let points = Arc::new(Points { data_dir, armed, arrivals, counts });
+    let points = Arc::new(Failpoints { data_dir, armed, arrivals, counts });
     let engine = Arc::clone(&points);
     point::watch(move |step, moment| {
         let moment = match moment {
@@ -80,7 +80,7 @@ pub(crate) fn armed(env: Env, data_dir: &Path) -> io::Result<Env> {
         };
         engine.arrive("engine", step, moment);
     });
-    Ok(Env { disk: Arc::new(DyingDisk { disk: Arc::clone(&env.disk), points }), ..env })
+    Ok(Env { disk: Arc::new(FailpointDisk { disk: Arc::clone(&env.disk), points }), ..env })
 }
 
 fn parse(text: &str) -> io::Result<(String, u64)> {
@@ -89,7 +89,7 @@ fn parse(text: &str) -> io::Result<(String, u64)> {
     Ok((point.to_owned(), n.parse().map_err(|_| wrong())?))
 }
 
-impl Points {
+impl Failpoints {
     fn arrive(&self, file: &str, operation: &str, moment: Moment) {
         let point = format!("{file} {operation} {}", moment.name());
         let mut counts = self.counts.lock().unwrap_or_else(PoisonError::into_inner);
@@ -149,18 +149,18 @@ fn without_numbers(name: &str) -> String {
     pieces.collect()
 }
 
-struct DyingDisk {
+struct FailpointDisk {
     disk: Arc<dyn Disk>,
-    points: Arc<Points>,
+    points: Arc<Failpoints>,
 }
 
-struct DyingFile {
+struct FailpointFile {
     file: Box<dyn DiskFile>,
     name: String,
-    points: Arc<Points>,
+    points: Arc<Failpoints>,
 }
 
-impl Disk for DyingDisk {
+impl Disk for FailpointDisk {
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Box<dyn DiskFile>> {
         let name = self.points.file(path);
         let file = match mode {
@@ -169,7 +169,7 @@ impl Disk for DyingDisk {
             }
             OpenMode::Read | OpenMode::Write => self.disk.open(path, mode)?,
         };
-        Ok(Box::new(DyingFile { file, name, points: Arc::clone(&self.points) }))
+        Ok(Box::new(FailpointFile { file, name, points: Arc::clone(&self.points) }))
     }
 
     fn create_dir_all(&self, dir: &Path) -> io::Result<()> {
@@ -213,7 +213,7 @@ impl Disk for DyingDisk {
     }
 }
 
-impl DiskFile for DyingFile {
+impl DiskFile for FailpointFile {
     fn read_at(&self, buf: &mut [u8], offset: u64) -> io::Result<usize> {
         self.file.read_at(buf, offset)
     }
@@ -281,7 +281,7 @@ impl DiskFile for DyingFile {
     }
 }
 
-impl DyingFile {
+impl FailpointFile {
     /// Returns the blocks as a torn write leaves them, even in the middle of a block: the first
     /// half is new, and the second half has the file's current content.
     fn half_of(&self, blocks: &Blocks, offset: u64) -> io::Result<Blocks> {

@@ -18,7 +18,7 @@ use quorate_http::settings::{Change, ChangeRequest, Settings as Answer, Settings
 use quorate_node::cluster_settings::Updates;
 use tokio::sync::{mpsc, oneshot, watch};
 
-pub(crate) use self::running::Running;
+pub(crate) use self::running::RunningNode;
 use crate::commands::backup::plan;
 use crate::failure::Failure;
 use crate::flags::SERVE;
@@ -50,11 +50,11 @@ pub(crate) struct Sources {
 }
 
 /// The state of the task.
-pub(crate) struct Keeper {
+pub(crate) struct SettingsTask {
     sources: Sources,
     /// The settings at startup, which remain in effect for every setting that requires a restart.
     started: Layers,
-    running: Running,
+    running: RunningNode,
     dir: PathBuf,
     audit: Audit,
     /// The newest cluster-wide updates of all members.
@@ -106,7 +106,7 @@ fn differs(name: &str, old: &Layers, new: &Layers) -> bool {
 }
 
 /// The result of reading the settings again.
-struct Reloaded {
+struct ReloadResult {
     base: Layers,
     stored: Stored,
     effects: Vec<(&'static str, Effect)>,
@@ -118,7 +118,7 @@ fn read_again(
     stored: &Stored,
     old: &Layers,
     key_ids: &str,
-) -> Result<Reloaded, Failure> {
+) -> Result<ReloadResult, Failure> {
     let base = super::layers(flags, |name| std::env::var_os(name))?;
     Settings::check(&base)?;
     let (stored, warnings) = stored.still_holding(&base);
@@ -136,7 +136,7 @@ fn read_again(
     for warning in warnings {
         tracing::warn!("SIGHUP: {warning}");
     }
-    Ok(Reloaded { base, stored, effects })
+    Ok(ReloadResult { base, stored, effects })
 }
 
 /// Returns the new stored settings and the effect of setting the flag `name` to `value`.
@@ -160,12 +160,12 @@ fn with_flag(
     Ok((stored, effect))
 }
 
-impl Keeper {
+impl SettingsTask {
     /// Applies the stored settings that have no flag, and returns the task's future, which never
     /// completes.
     pub(crate) fn start<T>(
         sources: Sources,
-        running: Running,
+        running: RunningNode,
         dir: PathBuf,
         audit: Audit,
     ) -> impl Future<Output = T> {
@@ -341,7 +341,7 @@ impl Keeper {
         let (flags, stored, old) = (flags.clone(), stored.clone(), stored.over(base));
         let key_ids = self.running.key_ids();
         let read = move || read_again(flags, &stored, &old, &key_ids).map_err(|it| it.to_string());
-        let Reloaded { base, stored, effects } = elsewhere(read).await?;
+        let ReloadResult { base, stored, effects } = elsewhere(read).await?;
         let (new, mut changed) = (stored.over(&base), Vec::new());
         (self.sources.base, self.sources.stored) = (base, stored);
         for (name, effect) in effects {

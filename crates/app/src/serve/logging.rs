@@ -53,11 +53,11 @@ impl std::io::Write for Terminal {
 const PANIC_CODE: i32 = 101;
 
 /// Replaces the filter.
-pub(crate) type Refilter = Box<dyn Fn(EnvFilter) -> Result<(), reload::Error> + Send>;
+pub(crate) type SetFilterFn = Box<dyn Fn(EnvFilter) -> Result<(), reload::Error> + Send>;
 
 /// Starts logging, and makes a panic in any thread terminate the process. Returns a function that
 /// replaces the log filter.
-pub(crate) fn start(logging: Logging) -> Refilter {
+pub(crate) fn start(logging: Logging) -> SetFilterFn {
     let is_terminal = std::io::stderr().is_terminal();
     // https://no-color.org
     let is_plain = std::env::var_os("NO_COLOR").is_some_and(|value| !value.is_empty());
@@ -70,7 +70,7 @@ pub(crate) fn start(logging: Logging) -> Refilter {
         .with_writer(writer)
         .with_ansi(is_terminal && !is_plain)
         .with_env_filter(logging.filter);
-    let refilter: Refilter = match logging.format {
+    let refilter: SetFilterFn = match logging.format {
         Format::Text => {
             let builder = builder.with_filter_reloading();
             let handle = builder.reload_handle();

@@ -3,7 +3,7 @@
 
 use quorate::Listen;
 use quorate::address::Address;
-use quorate::guard::{Advertised, Exposure, Guards, Setting, Words};
+use quorate::guard::{AdvertisedAddrs, AuthConfig, ParsedListener, Setting, SettingNames};
 use quorate_env::mux::Protocol;
 use quorate_env::net::EXACT_SCHEME;
 
@@ -19,7 +19,7 @@ const OWN: [(&str, Protocol); 3] = [
 ];
 
 /// The names of the flags that an error recommends.
-const WORDS: Words = Words {
+const WORDS: SettingNames = SettingNames {
     password: "a --password-file",
     cluster_secret: "a --cluster-secret-file",
     insecure: "--insecure",
@@ -45,7 +45,7 @@ impl Addresses {
     ///
     /// # Errors
     /// An address is malformed or missing, or would be exposed without authentication.
-    pub(crate) fn check(layers: &Layers, guards: Guards) -> Result<Self, Failure> {
+    pub(crate) fn check(layers: &Layers, auth_config: AuthConfig) -> Result<Self, Failure> {
         let mut exposures = exposures(layers)?;
         let exact = layers.parse(super::BIND, addresses)?.unwrap_or_default();
         if !exact.is_empty() {
@@ -57,8 +57,8 @@ impl Addresses {
         for address in &exact {
             add_redis_listener(&mut exposures, address);
         }
-        let advertised = advertised(layers, &exposures, guards).map_err(Failure::usage)?;
-        let listen = |Exposure { address, protocols, .. }| {
+        let advertised = advertised(layers, &exposures, auth_config).map_err(Failure::usage)?;
+        let listen = |ParsedListener { address, protocols, .. }| {
             let scheme = if exact.contains(&address) { EXACT_SCHEME } else { "" };
             Listen::only(format!("{scheme}{address}"), protocols)
         };
@@ -77,9 +77,9 @@ fn addresses(text: &str) -> Result<Vec<Address>, String> {
 
 /// Makes the listener for HTTP accept `protocol` too, although `protocol` has other listeners.
 /// Tools and load balancers then need only one address. The advertised listener stays the first.
-fn serve_with_http(exposures: &mut [Exposure], protocol: Protocol) {
+fn serve_with_http(exposures: &mut [ParsedListener], protocol: Protocol) {
     exposures.sort_by_key(|exposure| !exposure.protocols.contains(&protocol));
-    for Exposure { protocols, .. } in exposures {
+    for ParsedListener { protocols, .. } in exposures {
         if protocols.contains(&Protocol::Http) && !protocols.contains(&protocol) {
             protocols.push(protocol);
         }
@@ -87,11 +87,11 @@ fn serve_with_http(exposures: &mut [Exposure], protocol: Protocol) {
 }
 
 /// Makes `address` accept Redis clients, on an existing listener if there is one.
-fn add_redis_listener(exposures: &mut Vec<Exposure>, address: &Address) {
+fn add_redis_listener(exposures: &mut Vec<ParsedListener>, address: &Address) {
     match exposures.iter_mut().find(|exposure| exposure.address == *address) {
         Some(exposure) if exposure.protocols.contains(&Protocol::Resp) => {}
         Some(exposure) => exposure.protocols.push(Protocol::Resp),
-        None => exposures.push(Exposure {
+        None => exposures.push(ParsedListener {
             place: super::BIND.to_owned(),
             address: address.clone(),
             protocols: vec![Protocol::Resp],
@@ -100,8 +100,8 @@ fn add_redis_listener(exposures: &mut Vec<Exposure>, address: &Address) {
 }
 
 /// The listeners, `--listen` first. Two flags with the same address are one listener.
-fn exposures(layers: &Layers) -> Result<Vec<Exposure>, Failure> {
-    let mut exposures: Vec<Exposure> = Vec::new();
+fn exposures(layers: &Layers) -> Result<Vec<ParsedListener>, Failure> {
+    let mut exposures: Vec<ParsedListener> = Vec::new();
     let mut left = Vec::new();
     for (flag, protocol) in OWN {
         let Some(given) = layers.get(flag) else {
@@ -113,7 +113,11 @@ fn exposures(layers: &Layers) -> Result<Vec<Exposure>, Failure> {
         {
             Some(exposure) => exposure.protocols.push(protocol),
             None => {
-                exposures.push(Exposure { place: given.place, address, protocols: vec![protocol] });
+                exposures.push(ParsedListener {
+                    place: given.place,
+                    address,
+                    protocols: vec![protocol],
+                });
             }
         }
     }
@@ -130,7 +134,9 @@ fn exposures(layers: &Layers) -> Result<Vec<Exposure>, Failure> {
     }
     match exposures.iter_mut().find(|exposure| exposure.address == address && address.port != 0) {
         Some(exposure) => exposure.protocols.extend(left),
-        None => exposures.insert(0, Exposure { place: given.place, address, protocols: left }),
+        None => {
+            exposures.insert(0, ParsedListener { place: given.place, address, protocols: left })
+        }
     }
     Ok(exposures)
 }
@@ -138,19 +144,19 @@ fn exposures(layers: &Layers) -> Result<Vec<Exposure>, Failure> {
 /// Returns the advertised addresses. Fails if a listener would be exposed without authentication.
 fn advertised(
     layers: &Layers,
-    exposures: &[Exposure],
-    guards: Guards,
-) -> Result<Advertised, String> {
+    exposures: &[ParsedListener],
+    auth_config: AuthConfig,
+) -> Result<AdvertisedAddrs, String> {
     let is_unprotected = layers.get(super::UNPROTECTED).is_some();
     for exposure in exposures {
         if !(is_unprotected && exposure.protocols == [Protocol::Resp]) {
-            exposure.check(guards, &WORDS)?;
+            exposure.check(auth_config, &WORDS)?;
         }
     }
     let [advertise, peer_advertise] = ["advertise", "peer-advertise"].map(|name| layers.get(name));
     let [advertise, peer_advertise] = [&advertise, &peer_advertise]
         .map(|given| given.as_ref().map(|it| Setting { place: &it.place, text: it.text }));
-    let advertised = Advertised::of(exposures, advertise.as_ref(), peer_advertise.as_ref())?;
+    let advertised = AdvertisedAddrs::of(exposures, advertise.as_ref(), peer_advertise.as_ref())?;
     advertised.check(exposures, &WORDS)?;
     Ok(advertised)
 }
@@ -161,24 +167,27 @@ mod tests {
     use crate::flags::SERVE;
     use crate::settings::layers::{Layer, Source};
 
-    fn check(flags: &[(&'static str, &str)], guards: Guards) -> Result<Addresses, Failure> {
+    fn check(
+        flags: &[(&'static str, &str)],
+        auth_config: AuthConfig,
+    ) -> Result<Addresses, Failure> {
         let mut layer = Layer::new(Source::Flag);
         for (name, text) in flags {
             layer.put(name, *text);
         }
         let layers = Layers::new(SERVE, vec![layer, Layer::of_defaults(SERVE)]);
-        Addresses::check(&layers, guards)
+        Addresses::check(&layers, auth_config)
     }
 
     fn refusal(flags: &[(&'static str, &str)]) -> String {
-        check(flags, Guards::default()).unwrap_err().to_string()
+        check(flags, AuthConfig::default()).unwrap_err().to_string()
     }
 
-    const OPEN: Guards = Guards { password: false, cluster_secret: false, insecure: true };
+    const OPEN: AuthConfig = AuthConfig { password: false, cluster_secret: false, insecure: true };
 
     #[test]
     fn one_loopback_listener_accepts_all_protocols() {
-        let addresses = check(&[], Guards::default()).unwrap();
+        let addresses = check(&[], AuthConfig::default()).unwrap();
         assert_eq!(addresses.listeners.len(), 1);
         assert_eq!(addresses.listeners[0].addr, "127.0.0.1:7400");
         assert!(OWN.iter().all(|(_, protocol)| addresses.listeners[0].takes(*protocol)));
@@ -187,7 +196,7 @@ mod tests {
 
     #[test]
     fn listen_accepts_the_protocols_without_a_dedicated_listener() {
-        let addresses = check(&[("peer-listen", "127.0.0.1:7500")], Guards::default()).unwrap();
+        let addresses = check(&[("peer-listen", "127.0.0.1:7500")], AuthConfig::default()).unwrap();
         let expected = [
             Listen::only("127.0.0.1:7400", [Protocol::Resp, Protocol::Http]),
             Listen::only("127.0.0.1:7500", [Protocol::Peer]),
@@ -207,11 +216,11 @@ mod tests {
             ("http-listen", "127.0.0.1:1"),
             ("listen", "127.0.0.1:1"),
         ];
-        let addresses = check(&flags, Guards::default()).unwrap();
+        let addresses = check(&flags, AuthConfig::default()).unwrap();
         assert_eq!(addresses.listeners.len(), 1);
         assert_eq!(addresses.listeners[0].protocols.len(), 3);
         let free = [("resp-listen", "127.0.0.1:0"), ("http-listen", "127.0.0.1:0")];
-        assert_eq!(check(&free, Guards::default()).unwrap().listeners.len(), 3);
+        assert_eq!(check(&free, AuthConfig::default()).unwrap().listeners.len(), 3);
     }
 
     #[test]
@@ -219,9 +228,9 @@ mod tests {
         let open = [("listen", "10.0.0.1:7400")];
         let text = refusal(&open);
         assert!(text.starts_with("--listen is 10.0.0.1:7400: clients and peers"), "{text}");
-        let password = Guards { password: true, ..Guards::default() };
+        let password = AuthConfig { password: true, ..AuthConfig::default() };
         assert!(check(&open, password).unwrap_err().to_string().contains("--cluster-secret-file"));
-        let both = Guards { cluster_secret: true, ..password };
+        let both = AuthConfig { cluster_secret: true, ..password };
         assert!(check(&open, both).is_ok() && check(&open, OPEN).is_ok());
         let peers = [("peer-listen", "10.0.0.1:1")];
         assert!(refusal(&peers).starts_with("--peer-listen is 10.0.0.1:1: peers"));
@@ -231,7 +240,7 @@ mod tests {
     #[test]
     fn disabling_protected_mode_exposes_only_the_redis_listener() {
         let redis = [("resp-listen", "10.0.0.1:6379"), (crate::settings::UNPROTECTED, "")];
-        assert!(check(&redis, Guards::default()).is_ok());
+        assert!(check(&redis, AuthConfig::default()).is_ok());
         for name in ["listen", "http-listen", "peer-listen"] {
             for address in ["10.0.0.1:7400", "10.0.0.1:6379"] {
                 let text = refusal(&[redis.as_slice(), &[(name, address)]].concat());
@@ -265,16 +274,16 @@ mod tests {
     #[test]
     fn an_advertised_port_is_for_clients_and_for_peers_only_on_the_same_listener() {
         let flags = [("advertise", "node1:9000"), ("peer-listen", "127.0.0.1:7500")];
-        let addresses = check(&flags, Guards::default()).unwrap();
+        let addresses = check(&flags, AuthConfig::default()).unwrap();
         assert_eq!(addresses.client_addr, "node1:9000");
         assert_eq!(addresses.peer_addr, "node1:7500");
         let flags = [flags.as_slice(), &[("peer-advertise", "nat:1")]].concat();
-        assert_eq!(check(&flags, Guards::default()).unwrap().peer_addr, "nat:1");
+        assert_eq!(check(&flags, AuthConfig::default()).unwrap().peer_addr, "nat:1");
     }
 
     #[test]
     fn names_for_http_are_a_list() {
-        let addresses = check(&[("http-host", "kv.example, kv")], Guards::default()).unwrap();
+        let addresses = check(&[("http-host", "kv.example, kv")], AuthConfig::default()).unwrap();
         assert_eq!(addresses.http_hosts, ["kv.example", "kv"]);
     }
 }

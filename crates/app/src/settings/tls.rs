@@ -4,7 +4,9 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use quorate::Env;
-use quorate::tls::{Clients, Connector, Files, MemberFiles, Pair, Plain, Secured, Tls, UserField};
+use quorate::tls::{
+    Clients, Connector, Files, MemberFiles, Pair, Plain, Tls, TlsDialer, UserField,
+};
 
 use crate::failure::Failure;
 use crate::settings::layers::{Layers, items, truth};
@@ -153,6 +155,6 @@ pub(crate) fn env(layers: &Layers) -> Result<Env, Failure> {
             Some(Err(_)) | None => connector.named(name.text),
         };
     }
-    let net = Arc::new(Secured::new(Arc::clone(&env.net), connector));
+    let net = Arc::new(TlsDialer::new(Arc::clone(&env.net), connector));
     Ok(Env { net, ..env })
 }

@@ -12,7 +12,7 @@ use quorate_client::redis::connection::Endpoint;
 use quorate_client::{Login, Nodes, http, redis};
 use quorate_env::mux::Protocol;
 
-use self::saved::Fallback;
+use self::saved::DefaultCluster;
 use crate::failure::Failure;
 use crate::flags::s3::S3;
 use crate::flags::table::CommandTable;
@@ -35,7 +35,7 @@ pub(crate) fn layers(
     let env = Layer::of_env(table, |name| std::env::var_os(name))?;
     let config = flags.get("config").map(str::to_owned);
     let mut layers = Layers::new(table, vec![flags, env]);
-    let mut fallback = Fallback::SavedConnection;
+    let mut fallback = DefaultCluster::SavedConnection;
     let file = config.as_ref().map(|name| file::read(&[table, SERVE, FOR_TOOLS], name));
     let file = file.transpose()?;
     // A container's health check runs with the environment of the node.
@@ -66,7 +66,7 @@ pub(crate) fn layers(
             }
         }
         if selects_local_node(&file, table) {
-            fallback = Fallback::LocalNode;
+            fallback = DefaultCluster::LocalNode;
         }
         layers.push(layer);
     }

@@ -8,14 +8,14 @@ use std::rc::Rc;
 
 use quorate_api::backup::archive::RecoveryPoint;
 use quorate_api::shards::ShardId;
-use quorate_offline::archive::{Replay, logged};
+use quorate_offline::archive::{ReplayState, logged};
 use quorate_offline::backup::BackupError;
-use quorate_offline::recover::{Step, Tell};
+use quorate_offline::recover::{ReportFn, Step};
 
 use super::ArchiveError;
 use super::group::{cluster_id, cluster_of};
 use super::listing::{runs_after, way_from};
-use super::reading::{Backups, open_entries, point_of, read_entries};
+use super::reading::{BackupLoader, open_entries, point_of, read_entries};
 use crate::{Destination, File};
 
 /// How many files are searched for the FORK entry. It is nearly always in the first file listed,
@@ -24,7 +24,7 @@ const FILES_OF_FORK_MAX: usize = 16;
 
 /// The state with which the replay of a group begins.
 #[derive(Clone, Debug)]
-pub(super) struct Start {
+pub(super) struct ReplayStart {
     /// The backup from which the state is built.
     pub(super) backup: File,
     pub(super) state: RecoveryPoint,
@@ -33,7 +33,7 @@ pub(super) struct Start {
     parent: Option<Rc<Self>>,
 }
 
-impl Start {
+impl ReplayStart {
     /// Returns the start at the part of `shard` in `backup`, whose position is `state`.
     pub(super) fn in_backup(backup: &File, shard: ShardId, state: RecoveryPoint) -> Self {
         Self { backup: backup.clone(), state, shard, parent: None }
@@ -43,9 +43,9 @@ impl Start {
     pub(super) fn load(
         &self,
         root: &str,
-        backups: &mut Backups<'_>,
-        tell: Tell<'_>,
-    ) -> Result<Replay, ArchiveError> {
+        backups: &mut BackupLoader<'_>,
+        tell: ReportFn<'_>,
+    ) -> Result<ReplayState, ArchiveError> {
         let (destination, of) = (backups.destination, self.backup.bytes);
         let Some(parent) = &self.parent else {
             return backups
@@ -71,12 +71,12 @@ impl Start {
 
 /// The splits found during replays: each split's number, and the start of its child shard.
 #[derive(Debug, Default)]
-pub(super) struct Forks(Vec<(u64, Start)>);
+pub(super) struct ShardSplits(Vec<(u64, ReplayStart)>);
 
-impl Forks {
+impl ShardSplits {
     /// Records a split or its cancellation at the current state of the replay that began at
     /// `start`.
-    pub(super) fn note(&mut self, start: &Start, replay: &Replay) {
+    pub(super) fn note(&mut self, start: &ReplayStart, replay: &ReplayState) {
         if let Some(number) = replay.given_up() {
             self.0.retain(|(of, _)| *of != number);
         }
@@ -85,12 +85,12 @@ impl Forks {
             let (split, parent) = (point_of(&replay.header()), Some(Rc::new(start.clone())));
             let (backup, state) =
                 (start.backup.clone(), RecoveryPoint { index: split.index + 1, ..split });
-            self.0.push((plan.number, Start { backup, state, shard: plan.child, parent }));
+            self.0.push((plan.number, ReplayStart { backup, state, shard: plan.child, parent }));
         }
     }
 
     /// Returns the start of `shard`, if a replay has passed the split that created it.
-    pub(super) fn start_of(&self, shard: ShardId) -> Option<Start> {
+    pub(super) fn start_of(&self, shard: ShardId) -> Option<ReplayStart> {
         let own = self.0.iter().filter(|(_, start)| start.shard == shard);
         own.max_by_key(|(number, _)| number).map(|(_, start)| start.clone())
     }

@@ -61,7 +61,7 @@ pub(super) fn backups_of(
 
 /// A contiguous range of entries that archive files cover.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Chain {
+pub(super) struct CoveredRange {
     /// The index just before the chain's first entry.
     pub(super) after: u64,
     pub(super) end: RecoveryPoint,
@@ -69,12 +69,12 @@ pub(super) struct Chain {
 
 /// Adds `run` to `chains`, merging any chains that it connects. `run` must not end before any
 /// chain.
-pub(super) fn extend(chains: &mut Vec<Chain>, run: &EntryRange) {
+pub(super) fn extend(chains: &mut Vec<CoveredRange>, run: &EntryRange) {
     let mut after = run.first - 1;
     while let Some(joined) = chains.pop_if(|last| last.end.index >= after) {
         after = after.min(joined.after);
     }
-    chains.push(Chain { after, end: run.end });
+    chains.push(CoveredRange { after, end: run.end });
 }
 
 /// The chains of the files that have an entry after `index`, the oldest first.
@@ -82,7 +82,7 @@ pub(super) fn chains_after(
     destination: &dyn Destination,
     cluster: &str,
     index: u64,
-) -> io::Result<Vec<Chain>> {
+) -> io::Result<Vec<CoveredRange>> {
     let mut chains = Vec::new();
     for found in runs_after(destination, cluster, index) {
         extend(&mut chains, &found?.0);

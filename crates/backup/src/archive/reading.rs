@@ -5,8 +5,8 @@ use std::path::Path;
 
 use quorate_api::backup::archive::{EntryRange, RecoveryPoint};
 use quorate_api::shards::ShardId;
-use quorate_offline::archive::{EntryReader, LogEntry, Replay, digests_of_backup};
-use quorate_offline::backup::{BackupError, BlockReader, Contents, Header, Progress};
+use quorate_offline::archive::{EntryReader, LogEntry, ReplayState, digests_of_backup};
+use quorate_offline::backup::{BackupError, BlockReader, Contents, Header, ProgressFn};
 
 use super::ArchiveError;
 use crate::encryption::stored_bytes_max;
@@ -61,13 +61,13 @@ pub(super) fn read_entries(
 
 /// A callback that receives the state and the next entry, or `None` at the end of a file.
 pub(super) type ReplayCallback<'a> =
-    &'a mut dyn FnMut(&Replay, Option<&LogEntry>) -> Result<(), ArchiveError>;
+    &'a mut dyn FnMut(&ReplayState, Option<&LogEntry>) -> Result<(), ArchiveError>;
 
 /// Applies the entries of a file that `replay` has not applied yet, and verifies the digest.
 pub(super) fn replay_file(
     destination: &dyn Destination,
     (run, file): &(EntryRange, File),
-    replay: &mut Replay,
+    replay: &mut ReplayState,
     look: ReplayCallback<'_>,
 ) -> Result<(), ArchiveError> {
     let digest = read_entries(destination, (run, file), &mut |entry| {
@@ -119,7 +119,7 @@ pub(super) fn point_of_backup(
 
 /// Loads the parts of backups, one group at a time. A file can only be read sequentially, so it
 /// stays open for the next shard.
-pub(super) struct Backups<'a> {
+pub(super) struct BackupLoader<'a> {
     pub(super) destination: &'a dyn Destination,
     /// An empty directory for the disk engine, or `None` to keep the state in memory.
     engine_dir: Option<&'a Path>,
@@ -127,18 +127,19 @@ pub(super) struct Backups<'a> {
     digests: BTreeMap<String, Vec<u64>>,
 }
 
-impl<'a> Backups<'a> {
+impl<'a> BackupLoader<'a> {
     pub(super) fn new(destination: &'a dyn Destination, engine_dir: Option<&'a Path>) -> Self {
         Self { destination, engine_dir, open: BTreeMap::new(), digests: BTreeMap::new() }
     }
 
-    /// Loads the part of `shard`, as [`Replay::load`] does. [`point_of_backup`] must have found it.
+    /// Loads the part of `shard`, as [`ReplayState::load`] does. [`point_of_backup`] must have
+    /// found it.
     pub(super) fn load(
         &mut self,
         file: &File,
         shard: ShardId,
-        progress: Progress<'_>,
-    ) -> Result<Replay, ArchiveError> {
+        progress: ProgressFn<'_>,
+    ) -> Result<ReplayState, ArchiveError> {
         let destination = self.destination;
         let mut load = || {
             let mut unpacker = match self.open.remove(&file.name).filter(|it| it.shard() < shard) {
@@ -146,7 +147,7 @@ impl<'a> Backups<'a> {
                 None => BlockReader::new(destination.open(file).map_err(BackupError::from)?)?,
             };
             while unpacker.shard() < shard && unpacker.next_shard()? {}
-            let replay = Replay::load(&mut unpacker, self.engine_dir, progress)?;
+            let replay = ReplayState::load(&mut unpacker, self.engine_dir, progress)?;
             let has_more_parts = shard.0 < unpacker.contents().count();
             if has_more_parts {
                 if self.open.len() == OPEN_MAX {

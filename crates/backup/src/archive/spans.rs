@@ -16,7 +16,7 @@ use crate::{Destination, File, Name, all_backups_among};
 /// A restorable range: a backup, and the entries that follow it without a gap. In a sharded
 /// cluster, only the times are meaningful, and the indexes are 0.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Span {
+pub struct RestorableSpan {
     /// The backup.
     pub from: RecoveryPoint,
     /// The last entry.
@@ -32,7 +32,7 @@ pub(super) fn named_point(name: &Name) -> RecoveryPoint {
 ///
 /// # Errors
 /// The destination failed.
-pub fn spans(destination: &dyn Destination, cluster: &str) -> io::Result<Vec<Span>> {
+pub fn spans(destination: &dyn Destination, cluster: &str) -> io::Result<Vec<RestorableSpan>> {
     let backups = backups_of(destination, cluster)?;
     let Some((oldest, _)) = backups.first() else { return Ok(Vec::new()) };
     let chains = chains_after(destination, cluster, oldest.index)?.into_iter();
@@ -41,7 +41,7 @@ pub fn spans(destination: &dyn Destination, cluster: &str) -> io::Result<Vec<Spa
         let backup = backups.iter().find(|(name, _)| is_within(name.index))?;
         // A restore reports why the header can't be read.
         let from = point_of_backup(destination, backup).unwrap_or_else(|_| named_point(&backup.0));
-        Some(Span { from, to: chain.end })
+        Some(RestorableSpan { from, to: chain.end })
     });
     Ok(spans.collect())
 }
@@ -53,19 +53,20 @@ pub fn spans(destination: &dyn Destination, cluster: &str) -> io::Result<Vec<Spa
 pub fn spans_with_shards(
     destination: &dyn Destination,
     cluster: &str,
-) -> Result<Vec<Span>, ArchiveError> {
+) -> Result<Vec<RestorableSpan>, ArchiveError> {
     Ok(common_spans(destination, &groups(destination, cluster)?)?)
 }
 
 pub(super) fn common_spans(
     destination: &dyn Destination,
     groups: &[Group],
-) -> io::Result<Vec<Span>> {
+) -> io::Result<Vec<RestorableSpan>> {
     let chains = groups.iter().map(|group| {
         let oldest = group.backups.first().map_or(0, |(name, _)| name.index);
         chains_after(destination, &group.cluster, oldest)
     });
-    let (chains, mut spans) = (chains.collect::<io::Result<Vec<_>>>()?, Vec::<Span>::new());
+    let (chains, mut spans) =
+        (chains.collect::<io::Result<Vec<_>>>()?, Vec::<RestorableSpan>::new());
     let backups = groups.first().map_or(&[][..], |root| &root.backups);
     // For each shard: the latest time that can be restored from a backup made before its split.
     let mut from_parent = Vec::new();
@@ -94,7 +95,7 @@ pub(super) fn common_spans(
         let [from, to] = [from_ms, to_ms].map(|at_ms| RecoveryPoint { index: 0, at_ms });
         match spans.last_mut().filter(|last| last.to >= from) {
             Some(last) => last.to = last.to.max(to),
-            None => spans.push(Span { from, to }),
+            None => spans.push(RestorableSpan { from, to }),
         }
     }
     Ok(spans)

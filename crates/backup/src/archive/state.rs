@@ -11,14 +11,14 @@ use std::path::Path;
 use quorate_api::backup::archive::RecoveryPoint;
 use quorate_api::shards::{Ownership, ShardId, ShardMap, Slots};
 use quorate_offline::archive::planted::{self, PlantedBug};
-use quorate_offline::archive::{LogEntry, Replay, logged};
+use quorate_offline::archive::{LogEntry, ReplayState, logged};
 use quorate_offline::backup::Header;
-use quorate_offline::recover::{Step, Tell};
+use quorate_offline::recover::{ReportFn, Step};
 
-use super::forks::{Forks, Start};
+use super::forks::{ReplayStart, ShardSplits};
 use super::group::groups_strict;
 use super::listing::{ReplayPath, way_from};
-use super::reading::{Backups, point_of_backup, replay_file};
+use super::reading::{BackupLoader, point_of_backup, replay_file};
 use super::spans::{common_spans, named_point};
 use super::target::ResolvedTarget;
 use super::{ArchiveError, Group, Target, ends, exact_time, groups, spans, watermark};
@@ -84,8 +84,8 @@ pub fn state_at(
     destination: &dyn Destination,
     (cluster, target): (&str, Target),
     engine_dir: Option<&Path>,
-    take: &mut dyn FnMut(&Replay) -> io::Result<()>,
-    tell: Tell<'_>,
+    take: &mut dyn FnMut(&ReplayState) -> io::Result<()>,
+    tell: ReportFn<'_>,
 ) -> Result<BuiltCluster, ArchiveError> {
     let mut groups = if target == Target::End {
         groups_strict(destination, cluster)?
@@ -104,16 +104,18 @@ pub fn state_at(
     let ways = groups.iter().take(usize::from(shards) + 1).map(|group| {
         aim.warn_about(group.shard);
         let search =
-            Search { destination, root: cluster, group, target: aim.of(group.shard), shards };
+            FileSearch { destination, root: cluster, group, target: aim.of(group.shard), shards };
         search.way().map_err(|error| error.in_group(group))
     });
     let mut ways = ways.collect::<Result<Vec<_>, _>>().map_err(with_times)?.into_iter();
-    let (mut backups, mut forks) = (Backups::new(destination, engine_dir), Forks::default());
+    let (mut backups, mut forks) =
+        (BackupLoader::new(destination, engine_dir), ShardSplits::default());
     let mut all = Vec::new();
     for shard in (0..).map(ShardId) {
         let unknown = Group::of_shard(cluster, shard);
         let group = groups.get(usize::from(shard.0)).unwrap_or(&unknown);
-        let search = Search { destination, root: cluster, group, target: aim.of(shard), shards };
+        let search =
+            FileSearch { destination, root: cluster, group, target: aim.of(shard), shards };
         let way = match (ways.next(), forks.start_of(shard)) {
             (Some(way), _) => Ok(way),
             (None, Some(start)) => {
@@ -191,19 +193,19 @@ fn with_nearest(cause: &str, targets: &[String]) -> ArchiveError {
 
 /// Builds the state of one group.
 fn build(
-    search: &Search<'_>,
-    (start, way): (Start, ReplayPath),
-    (backups, forks): (&mut Backups<'_>, &mut Forks),
-    take: &mut dyn FnMut(&Replay) -> io::Result<()>,
-    tell: Tell<'_>,
+    search: &FileSearch<'_>,
+    (start, way): (ReplayStart, ReplayPath),
+    (backups, forks): (&mut BackupLoader<'_>, &mut ShardSplits),
+    take: &mut dyn FnMut(&ReplayState) -> io::Result<()>,
+    tell: ReportFn<'_>,
 ) -> Result<RebuiltState, ArchiveError> {
-    let (Search { destination, root, group, target, .. }, from) = (*search, start.state);
+    let (FileSearch { destination, root, group, target, .. }, from) = (*search, start.state);
     let end = group.end_after(destination, from)?;
     let mut replay = start
         .load(root, backups, tell)
         .map_err(|error| search.with_way_around(from.index, error))?;
     let mut taken = None;
-    let mut look = |replay: &Replay, next: Option<&LogEntry>| {
+    let mut look = |replay: &ReplayState, next: Option<&LogEntry>| {
         let header = replay.header();
         tell(Step::Replay { entries: header.index.0 - from.index, of: way.end.index - from.index });
         let is_there = next.map_or(header.index.0 == way.end.index, |entry| {
@@ -238,7 +240,7 @@ fn build(
 
 /// Finds the files needed for a target by their names, before any large file is read.
 #[derive(Clone, Copy)]
-struct Search<'a> {
+struct FileSearch<'a> {
     destination: &'a dyn Destination,
     /// The id of the whole cluster.
     root: &'a str,
@@ -248,7 +250,7 @@ struct Search<'a> {
     shards: u16,
 }
 
-impl<'a> Search<'a> {
+impl<'a> FileSearch<'a> {
     /// Returns the last backup before the target, and its position.
     fn backup(&self) -> Result<Option<(&'a File, RecoveryPoint)>, ArchiveError> {
         for backup in self.group.backups.iter().rev().filter(|(it, _)| it.shards <= self.shards) {
@@ -283,17 +285,17 @@ impl<'a> Search<'a> {
         ArchiveError::File { name: name.clone(), why }
     }
 
-    fn way(&self) -> Result<(Start, ReplayPath), ArchiveError> {
+    fn way(&self) -> Result<(ReplayStart, ReplayPath), ArchiveError> {
         let destination = self.destination;
         let Some((backup, from)) = self.backup()? else {
             return Err(self.unreachable(&format!(
                 "{destination} has no backup from before the restore target"
             )));
         };
-        self.way_from(Start::in_backup(backup, self.group.shard, from))
+        self.way_from(ReplayStart::in_backup(backup, self.group.shard, from))
     }
 
-    fn way_from(&self, start: Start) -> Result<(Start, ReplayPath), ArchiveError> {
+    fn way_from(&self, start: ReplayStart) -> Result<(ReplayStart, ReplayPath), ArchiveError> {
         let Self { destination, root, group, target, .. } = *self;
         let way = way_from(destination, &group.cluster, start.state, |way| {
             target.is_reached_at(way.end)

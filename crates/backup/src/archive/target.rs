@@ -129,7 +129,7 @@ impl ResolvedTarget {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum MultiGroupWrite {
     /// The router has sent the whole command with this name to several groups.
-    Broadcast(&'static str, Subject),
+    Broadcast(&'static str, WriteScope),
     /// A command in this database that is always divided by its keys, such as DEL.
     ByKeys(u8),
     /// MSET, or a transaction of simple writes, in this database. The log does not show whether the
@@ -139,7 +139,7 @@ enum MultiGroupWrite {
 
 /// The data that a broadcast command changes.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Subject {
+enum WriteScope {
     AllGroups,
     AllShards,
     Database(u8),
@@ -164,12 +164,12 @@ impl MultiGroupWrite {
         let has_database = matches!(write.scope, Some(Scope::Whole | Scope::Databases));
         let broadcast = |subject| Self::Broadcast(write.spec.name, subject);
         match write.spec.routing {
-            Routing::AllGroups(_) => Some(broadcast(Subject::AllGroups)),
-            Routing::AllShards(_) => Some(broadcast(Subject::AllShards)),
+            Routing::AllGroups(_) => Some(broadcast(WriteScope::AllGroups)),
+            Routing::AllShards(_) => Some(broadcast(WriteScope::AllShards)),
             Routing::Database(_) | Routing::Slot(_) => {
-                (!has_database).then(|| broadcast(Subject::Database(write.db)))
+                (!has_database).then(|| broadcast(WriteScope::Database(write.db)))
             }
-            Routing::Index => Some(broadcast(Subject::Index(write.args.at(1).to_vec()))),
+            Routing::Index => Some(broadcast(WriteScope::Index(write.args.at(1).to_vec()))),
             Routing::Divided(_) => Some(Self::ByKeys(write.db)),
             Routing::CacheWrite => {
                 (is_spread && !write.spec.has_single_key()).then_some(Self::CacheWrite(write.db))
@@ -197,7 +197,7 @@ impl MultiGroupWrite {
 
     /// Returns whether `group` can have a part of this write.
     fn reaches(&self, group: ShardId) -> bool {
-        group != ShardId::ROOT || matches!(self, Self::Broadcast(_, Subject::AllGroups))
+        group != ShardId::ROOT || matches!(self, Self::Broadcast(_, WriteScope::AllGroups))
     }
 }
 
@@ -341,10 +341,10 @@ mod tests {
     fn divided_writes_are_recognized_in_every_database() {
         let shard = Scope::Shard { slots: 9 };
         let broadcast = |name, subject| Some(MultiGroupWrite::Broadcast(name, subject));
-        let index = Subject::Index(b"x".into());
+        let index = WriteScope::Index(b"x".into());
         for (name, within, scope, expected) in [
-            ("FLUSHALL", RequestKind::Nothing, shard, broadcast("FLUSHALL", Subject::AllShards)),
-            ("FLUSHDB", RequestKind::Nothing, shard, broadcast("FLUSHDB", Subject::Database(3))),
+            ("FLUSHALL", RequestKind::Nothing, shard, broadcast("FLUSHALL", WriteScope::AllShards)),
+            ("FLUSHDB", RequestKind::Nothing, shard, broadcast("FLUSHDB", WriteScope::Database(3))),
             ("FLUSHDB", RequestKind::Nothing, Scope::Databases, None),
             ("FLUSHDB", RequestKind::Nothing, Scope::Whole, None),
             ("FT.DROPINDEX", RequestKind::Nothing, Scope::Whole, broadcast("FT.DROPINDEX", index)),
@@ -365,7 +365,7 @@ mod tests {
                 "SCRIPT.FLUSH",
                 RequestKind::Nothing,
                 shard,
-                broadcast("SCRIPT.FLUSH", Subject::AllGroups),
+                broadcast("SCRIPT.FLUSH", WriteScope::AllGroups),
             ),
         ] {
             let words = OwnedArgs::new([name, "x"]);

@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use quorate_api::backup::RecoveryStart;
 use quorate_api::backup::archive::UploadRequest;
 use quorate_api::shards::{ShardMap, Slots};
-use quorate_offline::archive::Replay;
+use quorate_offline::archive::ReplayState;
 use quorate_offline::backup::Part;
 
 use super::listing::{reach, way_from};
@@ -114,7 +114,7 @@ fn verification_counts_the_backups_after_the_end_of_the_archive() {
     let (EntryRange { cluster, end, .. }, last) = &files[1];
     let name = Name { at_ms: end.at_ms, index: end.index, cluster: cluster.clone(), shards: 0 };
     let mut later = Vec::new();
-    let mut take = |replay: &Replay| replay.write_backup(&mut later);
+    let mut take = |replay: &ReplayState| replay.write_backup(&mut later);
     state_at(&place, (cluster, Target::End), None, &mut take, &mut |_| ()).unwrap();
     std::fs::write(dir.path().join(name.to_string()), later).unwrap();
     let counts = || {
@@ -290,15 +290,15 @@ fn an_upload_is_removed_if_its_rename_fails() {
 
 /// A bucket that lists one backup with shards, and fails to open it.
 #[derive(Debug)]
-struct Unreadable(io::ErrorKind);
+struct BrokenBucket(io::ErrorKind);
 
-impl std::fmt::Display for Unreadable {
+impl std::fmt::Display for BrokenBucket {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str("bucket")
     }
 }
 
-impl Destination for Unreadable {
+impl Destination for BrokenBucket {
     fn is_directory(&self) -> bool {
         false
     }
@@ -331,11 +331,11 @@ impl Destination for Unreadable {
 
 #[test]
 fn a_backup_in_cold_storage_is_reported_only_when_it_is_needed_but_an_outage_at_once() {
-    let cold = Unreadable(io::ErrorKind::PermissionDenied);
+    let cold = BrokenBucket(io::ErrorKind::PermissionDenied);
     assert_eq!(groups(&cold, "aa").unwrap().len(), 3);
     let needed = state_at(&cold, ("aa", Target::End), None, &mut |_| Ok(()), &mut |_| ());
     assert!(needed.unwrap_err().to_string().contains("-2shards.qbk"));
-    assert!(groups(&Unreadable(io::ErrorKind::TimedOut), "aa").is_err());
+    assert!(groups(&BrokenBucket(io::ErrorKind::TimedOut), "aa").is_err());
 }
 
 /// A fake location with a year of archive files of ten entries each. It counts the listed names.

@@ -10,7 +10,7 @@ use quorate_api::shards::ShardId;
 
 use super::forks::forks_after;
 use super::group::{cluster_of, if_intact, if_readable};
-use super::listing::{Chain, extend, files_after};
+use super::listing::{CoveredRange, extend, files_after};
 use super::spans::named_point;
 use super::{ends, name, watermark};
 use crate::{Destination, File, Name, backups_among};
@@ -113,7 +113,7 @@ pub(crate) fn restorable_with_shards(
         let own = cluster_of(cluster, shard);
         let chain = last_chain(destination, &own, (known.from, known.checked), step)?;
         let is_from_fork = match chain {
-            Some(Chain { after, .. }) if after > 0 && known.from == 0 => {
+            Some(CoveredRange { after, .. }) if after > 0 && known.from == 0 => {
                 forks_after(destination, &own, after)?
             }
             chain => chain.is_none_or(|chain| chain.after == 0),
@@ -141,7 +141,7 @@ fn last_chain(
     cluster: &str,
     (from, checked): (u64, u64),
     step: &dyn Fn(),
-) -> io::Result<Option<Chain>> {
+) -> io::Result<Option<CoveredRange>> {
     let (mut chains, mut partial) = (Vec::new(), Vec::new());
     for file in files_after(destination, cluster, checked.saturating_sub(1)) {
         let file = file?;
@@ -158,5 +158,5 @@ fn last_chain(
     let is_overtaken = |it: &str| name::parse_partial(it).is_some_and(|run| run.end < chain.end);
     destination.abort_uploads(&name::prefix_of(cluster), &is_overtaken)?;
     let is_unbroken = checked > 0 && chain.after <= checked;
-    Ok(Some(Chain { after: if is_unbroken { from } else { chain.after }, ..chain }))
+    Ok(Some(CoveredRange { after: if is_unbroken { from } else { chain.after }, ..chain }))
 }

@@ -11,13 +11,13 @@ use std::path::Path;
 
 use quorate_api::backup::archive::{Gap, RecoveryPoint};
 use quorate_api::shards::ShardId;
-use quorate_offline::archive::{LogEntry, Replay};
-use quorate_offline::recover::{Step, Tell};
+use quorate_offline::archive::{LogEntry, ReplayState};
+use quorate_offline::recover::{ReportFn, Step};
 
-use super::forks::{Forks, Start};
+use super::forks::{ReplayStart, ShardSplits};
 use super::group::groups_strict;
 use super::listing::{runs_after, way_from};
-use super::reading::{Backups, point_of, point_of_backup, replay_file};
+use super::reading::{BackupLoader, point_of, point_of_backup, replay_file};
 use super::{ArchiveError, Group};
 use crate::{Destination, File, Name};
 
@@ -29,7 +29,7 @@ const ANOTHER_DIGEST: &str = "this backup's digest does not match the digest pro
 
 /// The result of replaying one group's archive.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Replayed {
+pub struct ReplayResult {
     /// The group that was replayed, or `None` if the cluster is unsharded.
     pub label: Option<ShardId>,
     /// The first backup.
@@ -60,11 +60,11 @@ pub fn verify(
     destination: &dyn Destination,
     (cluster, since_ms): (&str, u64),
     engine_dir: Option<&Path>,
-    tell: Tell<'_>,
-) -> Result<Vec<Replayed>, ArchiveError> {
-    let mut reader = Backups::new(destination, engine_dir);
+    tell: ReportFn<'_>,
+) -> Result<Vec<ReplayResult>, ArchiveError> {
+    let mut reader = BackupLoader::new(destination, engine_dir);
     let mut results = Vec::new();
-    let mut forks = Forks::default();
+    let mut forks = ShardSplits::default();
     for group in groups_strict(destination, cluster)? {
         let replayed = verify_group((cluster, &group, since_ms), (&mut reader, &mut forks), tell);
         results.push(replayed.map_err(|error| error.in_group(&group))?);
@@ -87,9 +87,9 @@ fn backups_since(
 
 fn verify_group(
     (root, group, since_ms): (&str, &Group, u64),
-    (reader, forks): (&mut Backups<'_>, &mut Forks),
-    tell: Tell<'_>,
-) -> Result<Replayed, ArchiveError> {
+    (reader, forks): (&mut BackupLoader<'_>, &mut ShardSplits),
+    tell: ReportFn<'_>,
+) -> Result<ReplayResult, ArchiveError> {
     let (destination, cluster) = (reader.destination, group.cluster.as_str());
     let mut fork = forks.start_of(group.shard);
     let mut backups = VecDeque::from(match fork {
@@ -111,7 +111,7 @@ fn verify_group(
         }
     };
     let end = group.end_after(destination, from)?;
-    let mut all = Replayed { label: group.label(), from, ..Replayed::default() };
+    let mut all = ReplayResult { label: group.label(), from, ..ReplayResult::default() };
     let mut has_ended = false;
     loop {
         let start = if let Some(fork) = fork.take() {
@@ -120,7 +120,7 @@ fn verify_group(
             let Some(backup) = backups.pop_front() else { return Ok(all) };
             all.backups += 1;
             all.backups_after_end += u64::from(has_ended);
-            Start::in_backup(&backup.1, group.shard, point_of_backup(destination, &backup)?)
+            ReplayStart::in_backup(&backup.1, group.shard, point_of_backup(destination, &backup)?)
         };
         if has_ended && group.is_sharded {
             // Only verify the file. Loading each idle shard would reread all parts before its own.
@@ -128,7 +128,7 @@ fn verify_group(
             continue;
         }
         let mut replay = start.load(root, reader, tell)?;
-        let mut look = |replay: &Replay, _: Option<&LogEntry>| {
+        let mut look = |replay: &ReplayState, _: Option<&LogEntry>| {
             let index = replay.header().index.0;
             forks.note(&start, replay);
             tell(Step::Replay {
@@ -162,7 +162,7 @@ fn verify_group(
     }
 }
 
-impl Replayed {
+impl ReplayResult {
     /// Records the entries that are missing after a replay, up to the next file or the group's
     /// `watermark`. Returns true if no entries are missing.
     fn note_gap(&mut self, resumes_at: Option<u64>, watermark: u64) -> bool {

@@ -75,9 +75,9 @@ fn a_modified_truncated_or_extended_file_is_rejected() {
 }
 
 /// A writer that has only the public key, and copies stanzas from a genuine file.
-struct Outsider(Box<dyn Recipient>, Option<(String, Vec<u8>)>);
+struct Forger(Box<dyn Recipient>, Option<(String, Vec<u8>)>);
 
-impl Recipient for Outsider {
+impl Recipient for Forger {
     fn wrap_file_key(&self, key: &FileKey) -> Result<(Vec<Stanza>, HashSet<String>), EncryptError> {
         let (mut stanzas, labels) = self.0.wrap_file_key(key)?;
         let seen = |(id, body)| Stanza { tag: "quorate-v1".to_owned(), args: vec![id], body };
@@ -93,7 +93,7 @@ fn the_public_half_of_a_key_is_not_enough_to_write_a_file() {
     let keys = keys(&text);
     let genuine = keys.encrypting().unwrap().wrap_file_key(&FileKey::new(Box::new([1; 16])));
     let proof = genuine.unwrap().0.pop().unwrap().body;
-    let by = |seen| age::encrypt(&Outsider(Box::new(identity.to_public()), seen), b"x").unwrap();
+    let by = |seen| age::encrypt(&Forger(Box::new(identity.to_public()), seen), b"x").unwrap();
     assert!(refusal(&keys, &by(None)).contains("another program"));
     let copied = by(Some((keys.ids(), proof)));
     assert_eq!(age::decrypt(&identity, &copied).unwrap(), b"x");
@@ -102,8 +102,8 @@ fn the_public_half_of_a_key_is_not_enough_to_write_a_file() {
 
 #[test]
 fn a_read_error_is_not_reported_as_damage() {
-    struct Away;
-    impl Read for Away {
+    struct FailingReader;
+    impl Read for FailingReader {
         fn read(&mut self, _: &mut [u8]) -> io::Result<usize> {
             Err(io::Error::new(ErrorKind::InvalidData, "the server is away"))
         }
@@ -111,7 +111,7 @@ fn a_read_error_is_not_reported_as_damage() {
     let keys = keys(&Keys::generate());
     let file = written(&keys, &vec![0; 200_000]);
     for bytes in [100, 100_000] {
-        let input = Box::new(Cursor::new(file[..bytes].to_vec()).chain(Away));
+        let input = Box::new(Cursor::new(file[..bytes].to_vec()).chain(FailingReader));
         let read = keys.decrypt(input).and_then(|mut it| it.read_to_end(&mut Vec::new()));
         let error = BackupError::from(read.unwrap_err());
         assert!(matches!(&error, BackupError::Io(it) if it.to_string() == "the server is away"));

@@ -8,7 +8,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_api::namespace::NamespaceId;
-use quorate_offline::backup::{Census, DatabaseCounts, ShardCensus};
+use quorate_offline::backup::{BackupCounts, DatabaseCounts, ShardCounts};
 
 /// A set of keys whose losses are judged separately. No scope includes the listed caches.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -22,12 +22,12 @@ pub(super) enum Scope {
 
 /// The numbers of keys in one scope of two backups.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct Change {
+pub(super) struct KeyCountChange {
     before: u64,
     after: u64,
 }
 
-impl Change {
+impl KeyCountChange {
     /// Returns the number of lost keys, if more than one in `parts` of the keys was lost.
     pub(super) fn lost_keys(self, parts: u64) -> Option<u64> {
         self.before.checked_sub(self.after).filter(|lost| *lost > self.before / parts)
@@ -40,8 +40,11 @@ impl Change {
 }
 
 /// Returns the change of each scope. Growth in one database never offsets a loss in another.
-pub(super) fn compare(earlier: &Census, later: &Census) -> BTreeMap<Scope, Change> {
-    let mut changes = BTreeMap::<Scope, Change>::new();
+pub(super) fn compare(
+    earlier: &BackupCounts,
+    later: &BackupCounts,
+) -> BTreeMap<Scope, KeyCountChange> {
+    let mut changes = BTreeMap::<Scope, KeyCountChange>::new();
     let mut flushed = BTreeSet::new();
     for (old, new) in earlier.shards.iter().zip(&later.shards) {
         if old.databases.is_empty() || new.databases.is_empty() {
@@ -67,7 +70,7 @@ pub(super) fn compare(earlier: &Census, later: &Census) -> BTreeMap<Scope, Chang
     }
     changes.retain(|_, change| change.before > 0);
 
-    let mut cluster = Change::default();
+    let mut cluster = KeyCountChange::default();
     for (scope, change) in &mut changes {
         // A flush reaches all shards of a database, including those whose databases are unknown.
         if flushed.contains(scope) {
@@ -77,27 +80,31 @@ pub(super) fn compare(earlier: &Census, later: &Census) -> BTreeMap<Scope, Chang
     }
     changes.insert(Scope::Cluster, cluster);
     if let Some((before, after)) = earlier.versioned_keys.zip(later.versioned_keys) {
-        changes.insert(Scope::VersionedKeys, Change { before, after });
+        changes.insert(Scope::VersionedKeys, KeyCountChange { before, after });
     }
     changes
 }
 
 /// Returns the database of `shard` that continues `database`, or `None` after a flush.
 fn successor_in<'a>(
-    shard: &'a ShardCensus,
+    shard: &'a ShardCounts,
     database: &DatabaseCounts,
 ) -> Option<&'a DatabaseCounts> {
     shard.databases.iter().find(|it| it.physical == database.physical)
 }
 
 /// Returns the database to which all keys of `shard` are attributed if its databases are unknown.
-fn main_database(census: &Census, shard: &ShardCensus) -> u8 {
+fn main_database(census: &BackupCounts, shard: &ShardCounts) -> u8 {
     census.namespaces.prefixes_of(shard.namespace).first().map_or(0, |prefix| prefix.db())
 }
 
 /// Attributes the keys of `child`, which a split created after the `earlier` backup, to the scopes
 /// that can have contained those keys. A new shard starts with its parent's physical IDs.
-fn inherited_keys(earlier: &Census, later: &Census, child: &ShardCensus) -> BTreeMap<Scope, u64> {
+fn inherited_keys(
+    earlier: &BackupCounts,
+    later: &BackupCounts,
+    child: &ShardCounts,
+) -> BTreeMap<Scope, u64> {
     let namespaces = earlier.namespaces.overlapping(&later.namespaces, child.namespace);
     let mut inherited = BTreeMap::new();
     for parent in earlier.shards.iter().filter(|it| namespaces.contains(&it.namespace)) {
@@ -122,9 +129,9 @@ pub(super) mod tests {
     use super::*;
 
     /// A shard with the physical ID and key count of its first databases.
-    pub(in crate::retention) fn shard(namespace: u16, databases: &[(u32, u64)]) -> ShardCensus {
+    pub(in crate::retention) fn shard(namespace: u16, databases: &[(u32, u64)]) -> ShardCounts {
         let database = |&(physical, keys)| DatabaseCounts { physical, keys };
-        ShardCensus {
+        ShardCounts {
             namespace: NamespaceId::new(namespace).unwrap(),
             keys: databases.iter().map(|(_, keys)| keys).sum(),
             databases: databases.iter().map(database).collect(),
@@ -132,23 +139,23 @@ pub(super) mod tests {
     }
 
     /// A shard of which only the header of a backup from an earlier release is known.
-    fn unread(namespace: u16, keys: u64) -> ShardCensus {
-        ShardCensus { keys, ..shard(namespace, &[]) }
+    fn unread(namespace: u16, keys: u64) -> ShardCounts {
+        ShardCounts { keys, ..shard(namespace, &[]) }
     }
 
     /// A cluster in which namespace 2, if it has a shard, is database 1.
-    fn cluster(shards: &[ShardCensus]) -> Census {
+    fn cluster(shards: &[ShardCounts]) -> BackupCounts {
         let second = NamespaceId::new(2).unwrap();
         let mut namespaces = Namespaces::whole();
         if shards.iter().any(|shard| shard.namespace == second) {
             namespaces = namespaces.with_namespace(second, &[Prefix::new(1, "").unwrap()]).unwrap();
         }
-        Census { versioned_keys: None, namespaces, shards: shards.to_vec() }
+        BackupCounts { versioned_keys: None, namespaces, shards: shards.to_vec() }
     }
 
     /// Returns the namespace, the database and the lost keys of each large loss.
-    fn losses(earlier: &[ShardCensus], later: &[ShardCensus]) -> Vec<(u8, u8, u64)> {
-        let loss = |(scope, change): (Scope, Change)| match scope {
+    fn losses(earlier: &[ShardCounts], later: &[ShardCounts]) -> Vec<(u8, u8, u64)> {
+        let loss = |(scope, change): (Scope, KeyCountChange)| match scope {
             Scope::Database(namespace, db) => Some((namespace.number(), db, change.lost_keys(2)?)),
             Scope::Cluster | Scope::VersionedKeys => None,
         };

@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, ErrorKind};
 use std::time::Duration;
 
-use quorate_offline::backup::{BackupError, Census};
+use quorate_offline::backup::{BackupCounts, BackupError};
 
 use super::comparison::{Scope, compare};
 use crate::{File, Name};
@@ -28,7 +28,7 @@ const COUNTED_MAX: usize = 1000;
 
 type Backups<'a> = &'a [(Name, File)];
 /// Counts the keys of a backup; `None` if the backup is damaged or no longer exists.
-type Counter<'a> = &'a dyn Fn(&File) -> io::Result<Option<Census>>;
+type KeyCounter<'a> = &'a dyn Fn(&File) -> io::Result<Option<BackupCounts>>;
 
 struct Loss<'a> {
     scope: Scope,
@@ -55,13 +55,13 @@ pub(super) fn protect(
     period: Duration,
     (backups, now_ms): (Backups<'_>, u64),
     surplus: &mut Vec<File>,
-    count: Counter<'_>,
+    count: KeyCounter<'_>,
 ) -> io::Result<()> {
     let names = BTreeSet::from_iter(surplus.iter().map(|file| &file.name));
     let Some(last) = backups.iter().rposition(|(_, file)| names.contains(&file.name)) else {
         return Ok(());
     };
-    let mut search = Search { count, counted: BTreeMap::new() };
+    let mut search = LossDetector { count, counted: BTreeMap::new() };
     let (kept, outcome) = protected_files(period, (backups, now_ms), last, &mut search);
     surplus.retain(|file| !kept.contains(&file.name));
     outcome
@@ -73,7 +73,7 @@ fn protected_files<'a>(
     period: Duration,
     (backups, now_ms): (Backups<'a>, u64),
     last: usize,
-    search: &mut Search<'_>,
+    search: &mut LossDetector<'_>,
 ) -> (BTreeSet<&'a String>, io::Result<()>) {
     let is_current = |backups: Backups<'_>| {
         let age = |name: &Name| Duration::from_millis(now_ms.saturating_sub(name.at_ms));
@@ -124,14 +124,14 @@ fn protected_files<'a>(
 }
 
 /// Compares backups, and counts the keys of each only once.
-struct Search<'a> {
-    count: Counter<'a>,
-    counted: BTreeMap<String, Option<Census>>,
+struct LossDetector<'a> {
+    count: KeyCounter<'a>,
+    counted: BTreeMap<String, Option<BackupCounts>>,
 }
 
-impl Search<'_> {
+impl LossDetector<'_> {
     /// Returns the key counts of `file`, or `None` if it is damaged, missing, or needs another key.
-    fn keys(&mut self, file: &File) -> io::Result<Option<Census>> {
+    fn keys(&mut self, file: &File) -> io::Result<Option<BackupCounts>> {
         if let Some(counts) = self.counted.get(&file.name) {
             return Ok(counts.clone());
         }
@@ -202,7 +202,7 @@ mod tests {
 
     /// Makes hourly backups up to the hour `last`, and keeps 24. Returns the hours of the older
     /// backups that remain.
-    fn protected(last: u64, keys: impl Fn(u64) -> io::Result<Census>) -> Vec<u64> {
+    fn protected(last: u64, keys: impl Fn(u64) -> io::Result<BackupCounts>) -> Vec<u64> {
         let mut backups = Vec::new();
         for hour in 0..=last {
             let at_ms = hour * HOUR_MS;
@@ -218,12 +218,12 @@ mod tests {
         backups[..backups.len() - 24].iter().map(|(name, _)| name.index).collect()
     }
 
-    fn census(database_id: u64, keys: u64, versioned_keys: u64) -> Census {
+    fn census(database_id: u64, keys: u64, versioned_keys: u64) -> BackupCounts {
         let shards = vec![shard(1, &[(database_id.try_into().unwrap(), keys)])];
-        Census { versioned_keys: Some(versioned_keys), shards, ..Census::default() }
+        BackupCounts { versioned_keys: Some(versioned_keys), shards, ..BackupCounts::default() }
     }
 
-    fn plain(keys: u64) -> Census {
+    fn plain(keys: u64) -> BackupCounts {
         census(0, keys, 0)
     }
 
@@ -253,7 +253,7 @@ mod tests {
     fn the_loss_of_a_small_database_is_protected_beside_a_large_queue_that_fills_and_drains() {
         let kept = protected(150, |hour| {
             let databases = [(0, hour % 2 * 9000), (1, if hour > 90 { 4 } else { 10 })];
-            Ok(Census { shards: vec![shard(1, &databases)], ..Census::default() })
+            Ok(BackupCounts { shards: vec![shard(1, &databases)], ..BackupCounts::default() })
         });
         assert!(kept.len() == 4 * LOSSES_MAX + 2 && kept.contains(&90), "{kept:?}");
     }

@@ -16,7 +16,7 @@ use crate::{File, Name};
 const DAY_MS: u64 = 24 * 60 * 60 * 1000;
 
 /// Counts the keys of a backup. Returns `None` if the backup is damaged or no longer exists.
-pub(crate) type Counter<'a> = &'a dyn Fn(&File) -> io::Result<Option<KeyCounts>>;
+pub(crate) type KeyCounter<'a> = &'a dyn Fn(&File) -> io::Result<Option<KeyCounts>>;
 
 fn day(name: &Name) -> u64 {
     name.at_ms / DAY_MS
@@ -32,7 +32,7 @@ fn week(name: &Name) -> u64 {
 pub(super) fn unwanted(
     retention: Retention,
     mut surplus: &[(Name, File)],
-    count: Counter<'_>,
+    count: KeyCounter<'_>,
 ) -> (Vec<File>, io::Result<()>) {
     let (mut unwanted, mut outcome) = (Vec::new(), Ok(()));
     for (periods, number) in [(retention.daily, day as fn(&Name) -> u64), (retention.weekly, week)]
@@ -53,7 +53,7 @@ pub(super) fn unwanted(
 /// Returns all backups of a period except the one with the most keys, or the latest in a tie.
 /// Nothing is read for a period with one backup, which is the usual case. Files that the encryption
 /// keys reject are kept until their period expires.
-fn all_but_the_best(period: &[(Name, File)], count: Counter<'_>) -> io::Result<Vec<File>> {
+fn all_but_the_best(period: &[(Name, File)], count: KeyCounter<'_>) -> io::Result<Vec<File>> {
     if period.len() == 1 {
         return Ok(Vec::new());
     }

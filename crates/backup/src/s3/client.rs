@@ -12,9 +12,9 @@ use quorate_tls::Connector;
 use rusty_s3::{Credentials as Keys, Method, UrlStyle};
 use url::{Position, Url};
 
-use super::exchange::{Answer, Exchange, Request, TICK};
+use super::exchange::{Exchange, Request, Response, TICK};
 use super::refusal::{self, Cause};
-use super::settings::{Settings, Style, amazon_domain};
+use super::settings::{AddressingStyle, Settings, amazon_domain};
 
 /// The minimum number of attempts after a retryable failure, however long they take.
 const TRIES_MIN: u32 = 3;
@@ -33,7 +33,7 @@ const SKEW_MAX: SignedDuration = SignedDuration::from_secs(60);
 pub(super) type IsStopped = Arc<dyn Fn() -> bool + Send + Sync>;
 
 /// The settings that the client corrects from the server's error responses.
-struct Corrections {
+struct Overrides {
     /// The bucket, including its region and, on AWS, that region's endpoint.
     bucket: rusty_s3::Bucket,
     server_clock_ahead: SignedDuration,
@@ -51,7 +51,7 @@ pub(super) struct Client {
     settings: Settings,
     /// `None` for plain HTTP.
     connector: Option<Connector>,
-    corrected: Arc<Mutex<Corrections>>,
+    corrected: Arc<Mutex<Overrides>>,
     pub(super) is_stopped: IsStopped,
 }
 
@@ -65,9 +65,9 @@ fn bucket(name: &str, region: &str, of: &Settings) -> Result<rusty_s3::Bucket, S
     // Use path style for a bucket name with dots, which Amazon's certificates do not cover.
     let is_host = of.endpoint.is_none() && !name.contains('.');
     let style = match of.style {
-        Some(Style::VirtualHost) => UrlStyle::VirtualHost,
+        Some(AddressingStyle::VirtualHost) => UrlStyle::VirtualHost,
         None if is_host => UrlStyle::VirtualHost,
-        Some(Style::Path) | None => UrlStyle::Path,
+        Some(AddressingStyle::Path) | None => UrlStyle::Path,
     };
     let of_amazon = || super::endpoint(&format!("https://s3.{region}.{}", amazon_domain(region)));
     let endpoint = of.endpoint.clone().map_or_else(of_amazon, Ok)?;
@@ -85,12 +85,12 @@ impl Client {
             _ if ca.is_some() => return Err("s3-ca requires an endpoint with https://".to_owned()),
             _ => None,
         };
-        let corrected = Corrections { bucket, server_clock_ahead: SignedDuration::ZERO };
+        let corrected = Overrides { bucket, server_clock_ahead: SignedDuration::ZERO };
         let corrected = Arc::new(Mutex::new(corrected));
         Ok(Self { settings, connector, corrected, is_stopped: Arc::new(|| false) })
     }
 
-    fn corrected(&self) -> MutexGuard<'_, Corrections> {
+    fn corrected(&self) -> MutexGuard<'_, Overrides> {
         self.corrected.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -125,7 +125,7 @@ impl Client {
 
     /// Sends a request with retries, and returns the successful response. The status 404 becomes
     /// [`ErrorKind::NotFound`], and a missing permission becomes [`ErrorKind::PermissionDenied`].
-    pub(super) fn send(&self, request: &Request) -> io::Result<Answer> {
+    pub(super) fn send(&self, request: &Request) -> io::Result<Response> {
         self.repeat(request, || self.try_once(request))
     }
 
@@ -183,7 +183,7 @@ impl Client {
         Err(self.failed(request, ErrorKind::Other, "stopped by a signal"))
     }
 
-    fn try_once(&self, request: &Request) -> Result<Answer, Failure> {
+    fn try_once(&self, request: &Request) -> Result<Response, Failure> {
         let failure = |cause, why| Failure { cause, kind: ErrorKind::Other, why };
         // Retry as for expired credentials, because a file may be empty while a tool renews it.
         let keys = self.settings.credentials.keys().map_err(|why| failure(Cause::Expired, why))?;
@@ -215,7 +215,7 @@ impl Client {
 
     /// Adopts the region that an error response names. Never adopts a host, so a configured
     /// endpoint is kept.
-    pub(super) fn correct_region(&self, answer: &Answer) -> bool {
+    pub(super) fn correct_region(&self, answer: &Response) -> bool {
         let current = &mut self.corrected().bucket;
         let can_help = |region: &String| match self.settings.endpoint {
             Some(_) => !answer.status.is_redirection(),
@@ -228,7 +228,7 @@ impl Client {
 
     /// Adopts the server's time from the `Date` header of an error response. Servers use many
     /// different error codes for clock skew, but all of them send their time.
-    fn correct_clock(&self, answer: &Answer) -> bool {
+    fn correct_clock(&self, answer: &Response) -> bool {
         let date = answer.header("date").filter(|_| matches!(answer.status.as_u16(), 400 | 403));
         let date = date.and_then(|text| DateTimeParser::new().parse_timestamp(text).ok());
         let ahead = date.map(|date| date.duration_since(Timestamp::now()));
@@ -242,7 +242,7 @@ impl Client {
             pairs.sort_unstable();
             pairs
         }
-        let (Corrections { bucket, server_clock_ahead }, now) =
+        let (Overrides { bucket, server_clock_ahead }, now) =
             (&*self.corrected(), Timestamp::now());
         rusty_s3::signing::sign(
             &now.checked_add(*server_clock_ahead).unwrap_or(now),
@@ -260,6 +260,6 @@ impl Client {
 }
 
 /// True if a response to HEAD describes an object of `bytes` bytes.
-pub(super) fn has_size(answer: &Answer, bytes: u64) -> bool {
+pub(super) fn has_size(answer: &Response, bytes: u64) -> bool {
     answer.header("content-length") == Some(&bytes.to_string())
 }

@@ -15,7 +15,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use jiff::Timestamp;
 use rusty_s3::Credentials as Keys;
 
-use self::cache::Cached;
+use self::cache::KeyCache;
 use self::role::Role;
 pub use self::role::RoleSource;
 use super::profile::{self, DEFAULT, Section, Sections};
@@ -174,7 +174,7 @@ pub(super) struct Credentials(Source);
 enum Source {
     /// A profile, whose files are reread for each request so that keys can change without a
     /// restart.
-    Profile(Arc<Profile>, Arc<Cached>),
+    Profile(Arc<Profile>, Arc<KeyCache>),
     Role(Arc<Role>),
     Fixed(Keys),
 }

@@ -70,7 +70,7 @@ impl Request {
     }
 }
 
-pub(super) struct Answer {
+pub(super) struct Response {
     pub(super) status: StatusCode,
     pub(super) headers: HeaderMap,
     /// The response body. For a range request, it may be truncated.
@@ -88,7 +88,7 @@ pub(super) fn is_range(status: StatusCode, headers: &HeaderMap) -> bool {
         || (status == StatusCode::OK && headers.contains_key("content-range"))
 }
 
-impl Answer {
+impl Response {
     pub(super) fn header(&self, name: &str) -> Option<&str> {
         self.headers.get(name)?.to_str().ok()
     }
@@ -121,7 +121,7 @@ impl Exchange<'_> {
     /// # Errors
     /// [`ErrorKind::NotConnected`] if the server was not reached, and [`ErrorKind::InvalidData`]
     /// if its answer is too large.
-    pub(super) fn run(&self) -> io::Result<Answer> {
+    pub(super) fn run(&self) -> io::Result<Response> {
         std::thread::scope(|scope| {
             let thread = std::thread::Builder::new().name("backup-s3".to_owned());
             let outcome = thread.spawn_scoped(scope, || Executor::new()?.run(self.ask()))?.join();
@@ -140,7 +140,7 @@ impl Exchange<'_> {
         }
     }
 
-    async fn ask(&self) -> io::Result<Answer> {
+    async fn ask(&self) -> io::Result<Response> {
         let (Self { request, url, .. }, began) = (self, Instant::now());
         let watchdog = Watchdog { exchange: self, began, moved: Rc::new(Cell::new(began)) };
         let stream = watchdog.watch(self.connect()).await.flatten();
@@ -157,7 +157,7 @@ impl Exchange<'_> {
             head = head.header("content-length", request.body.len());
         }
         let head = request.headers.iter().fold(head, |head, (name, it)| head.header(*name, it));
-        let frames = Frames { rest: request.body.clone(), moved: Rc::clone(&watchdog.moved) };
+        let frames = ProgressBody { rest: request.body.clone(), moved: Rc::clone(&watchdog.moved) };
         let sending = sender.send_request(head.body(frames).map_err(io::Error::other)?);
         let (head, mut frames) = watchdog.watch(sending).await?.map_err(broken)?.into_parts();
         let mut body = Vec::new();
@@ -175,7 +175,7 @@ impl Exchange<'_> {
                 return Err(io::Error::new(ErrorKind::InvalidData, why));
             }
         }
-        Ok(Answer { status: head.status, headers: head.headers, body: body.into() })
+        Ok(Response { status: head.status, headers: head.headers, body: body.into() })
     }
 }
 
@@ -216,12 +216,12 @@ impl Watchdog<'_> {
 }
 
 /// A request body that records the time whenever the connection accepts more data.
-struct Frames {
+struct ProgressBody {
     rest: Bytes,
     moved: Rc<Cell<Instant>>,
 }
 
-impl hyper::body::Body for Frames {
+impl hyper::body::Body for ProgressBody {
     type Data = Bytes;
     type Error = Infallible;
 

@@ -7,10 +7,10 @@ use url::Url;
 
 use super::credentials::{Credentials, Origin, ParsedFile, Profile, RoleSource};
 use super::profile::{DEFAULT, unquoted};
-use super::settings::{Encryption, Settings, Style, endpoint, region};
+use super::settings::{AddressingStyle, Encryption, Settings, endpoint, region};
 
 /// Looks up a variable of the environment.
-pub type Variables<'a> = &'a dyn Fn(&str) -> Option<String>;
+pub type EnvLookup<'a> = &'a dyn Fn(&str) -> Option<String>;
 
 /// The S3 settings that the user has configured for Quorate. They override environment variables,
 /// which override a profile.
@@ -21,7 +21,7 @@ pub struct Options {
     /// The region, as parsed by [`region`].
     pub region: Option<String>,
     /// Whether requests name the bucket in the path or in the host name.
-    pub style: Option<Style>,
+    pub style: Option<AddressingStyle>,
     /// The file with the CAs that are trusted.
     pub ca: Option<PathBuf>,
     /// The file to read instead of `~/.aws/credentials`.
@@ -62,7 +62,7 @@ impl Options {
     ///
     /// # Errors
     /// There are no credentials, or a value is invalid. The message explains how to fix it.
-    pub fn complete(self, variables: Variables<'_>) -> Result<Settings, String> {
+    pub fn complete(self, variables: EnvLookup<'_>) -> Result<Settings, String> {
         // Strip quotes, which some launchers keep when they read an environment file.
         let variable = |name: &str| {
             Some(unquoted(&variables(name)?).to_owned()).filter(|text| !text.is_empty())
@@ -93,8 +93,8 @@ impl Options {
         let name = parsed(name.filter(|_| self.region.is_none()), region)?;
         let region = self.region.or(name).unwrap_or_else(|| "us-east-1".to_owned());
         let style = written(&["s3.addressing_style"]).and_then(|(text, _)| match text.as_str() {
-            "path" => Some(Style::Path),
-            "virtual" => Some(Style::VirtualHost),
+            "path" => Some(AddressingStyle::Path),
+            "virtual" => Some(AddressingStyle::VirtualHost),
             _ => None,
         });
         let bundle = set(&["AWS_CA_BUNDLE"]).or_else(|| written(&["ca_bundle"]));
@@ -115,7 +115,7 @@ impl Options {
         Ok(Settings { endpoint, region, style, ca, credentials, encryption })
     }
 
-    fn profile(&self, variable: Variables<'_>) -> Profile {
+    fn profile(&self, variable: EnvLookup<'_>) -> Profile {
         let name = self.profile.clone();
         let name =
             name.or_else(|| ["AWS_PROFILE", "AWS_DEFAULT_PROFILE"].into_iter().find_map(variable));
@@ -138,7 +138,7 @@ impl Options {
     }
 }
 
-pub(super) fn expanded(path: &str, variable: Variables<'_>) -> PathBuf {
+pub(super) fn expanded(path: &str, variable: EnvLookup<'_>) -> PathBuf {
     let in_home = path.strip_prefix("~/").zip(variable("HOME"));
     in_home.map_or_else(|| path.into(), |(rest, home)| Path::new(&home).join(rest))
 }

@@ -4,7 +4,7 @@
 use hyper::StatusCode;
 use rusty_s3::{Credentials as Keys, Method};
 
-use super::exchange::{Answer, Request};
+use super::exchange::{Request, Response};
 
 const MESSAGE_CHARS_MAX: usize = 200;
 
@@ -27,7 +27,7 @@ pub(super) enum Cause {
 }
 
 /// Classifies a response, or returns `None` if it is a success.
-pub(super) fn cause(request: &Request, answer: &Answer) -> Option<Cause> {
+pub(super) fn cause(request: &Request, answer: &Response) -> Option<Cause> {
     let status = answer.status.as_u16();
     if answer.status.is_success() {
         let is_content = request.headers.iter().any(|(name, _)| *name == "range");
@@ -57,14 +57,14 @@ pub(super) fn cause(request: &Request, answer: &Answer) -> Option<Cause> {
 }
 
 /// The region in which the server says that the bucket is.
-pub(super) fn region(answer: &Answer) -> Option<String> {
+pub(super) fn region(answer: &Response) -> Option<String> {
     let header = answer.header("x-amz-bucket-region").map(str::to_owned);
     let named = header.or_else(|| answer.text("Region"));
     super::region(&named.filter(|_| matches!(answer.status.as_u16(), 300..=400))?).ok()
 }
 
 /// Returns the server's error message with secrets removed, followed by advice.
-pub(super) fn text(request: &Request, answer: &Answer, keys: &Keys) -> String {
+pub(super) fn text(request: &Request, answer: &Response, keys: &Keys) -> String {
     let said = ["Code", "Message"].into_iter().filter_map(|name| answer.text(name));
     let mut text = Vec::from_iter(said).join(": ");
     for secret in [keys.secret()].into_iter().chain(keys.token()) {

@@ -57,7 +57,7 @@ impl fmt::Display for Location {
 
 /// Where a request names the bucket.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Style {
+pub enum AddressingStyle {
     /// `https://host/bucket/key`.
     Path,
     /// `https://bucket.host/key`.
@@ -107,8 +107,8 @@ pub struct Settings {
     /// The server's URL, or `None` for the AWS endpoint of the region.
     pub(super) endpoint: Option<Url>,
     pub(super) region: String,
-    /// `None`: [`Style::VirtualHost`] at Amazon, otherwise [`Style::Path`].
-    pub(super) style: Option<Style>,
+    /// `None`: [`AddressingStyle::VirtualHost`] at Amazon, otherwise [`AddressingStyle::Path`].
+    pub(super) style: Option<AddressingStyle>,
     /// The file with the trusted CAs, or `None` for the system's CAs.
     pub(super) ca: Option<PathBuf>,
     pub(super) credentials: Credentials,

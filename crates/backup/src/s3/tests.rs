@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use super::exchange::{Answer, Exchange};
+use super::exchange::{Exchange, Response};
 use super::refusal::Cause;
 use super::*;
 
@@ -56,9 +56,9 @@ fn error(code: &str) -> String {
     format!(" <Error><Code>{code}</Code></Error>")
 }
 
-fn answer(status: u16, body: String) -> Answer {
+fn answer(status: u16, body: String) -> Response {
     let (status, headers) = (status.try_into().unwrap(), hyper::HeaderMap::new());
-    Answer { status, headers, body: body.into() }
+    Response { status, headers, body: body.into() }
 }
 
 fn write(bucket: &Bucket, bytes: &[u8]) -> io::Result<()> {

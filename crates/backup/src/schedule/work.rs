@@ -68,9 +68,9 @@ impl Progress {
     }
 }
 
-struct Watched<'a>(Box<dyn Read>, &'a Progress);
+struct ProgressReader<'a>(Box<dyn Read>, &'a Progress);
 
-impl Read for Watched<'_> {
+impl Read for ProgressReader<'_> {
     fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
         self.1.step()?;
         self.0.read(into)
@@ -263,7 +263,7 @@ fn verify(
     progress: &Progress,
 ) -> io::Result<u16> {
     let failed = |why: String| io::Error::other(format!("reading back from {destination}: {why}"));
-    let mut input = Watched(destination.open(file)?, progress);
+    let mut input = ProgressReader(destination.open(file)?, progress);
     let verified = quorate_offline::backup::verify(&mut input, &mut |_| {});
     let verified = verified.map_err(|error| failed(error.to_string()))?;
     let found = (verified.header.cluster.to_string(), verified.header.index.0);

@@ -5,7 +5,7 @@ use std::time::Duration;
 use quorate_env::Env;
 use serde_json::Value;
 
-use super::{Answer, Server};
+use super::{HttpResponse, Server};
 use crate::{Login, Nodes};
 
 /// The nodes of a cluster, with the network and credentials for reaching them.
@@ -31,7 +31,7 @@ impl Cluster {
         line: &str,
         body: &Value,
         limit: Duration,
-    ) -> Result<Answer, String> {
+    ) -> Result<HttpResponse, String> {
         let server = self.server(addr);
         let why = match tokio::time::timeout(limit, server.exchange(&self.env, line, body)).await {
             Ok(Ok(answer)) if answer.status < 500 => return Ok(answer),
@@ -46,7 +46,12 @@ impl Cluster {
     ///
     /// # Errors
     /// The node can't serve the request within `limit`. Later requests then use the next node.
-    pub async fn ask(&self, line: &str, body: &Value, limit: Duration) -> Result<Answer, String> {
+    pub async fn ask(
+        &self,
+        line: &str,
+        body: &Value,
+        limit: Duration,
+    ) -> Result<HttpResponse, String> {
         let changes = self.nodes.changes();
         let answer = self.ask_at(self.nodes.after(changes), line, body, limit).await;
         answer.inspect_err(|_| self.nodes.leave(changes))
@@ -61,7 +66,7 @@ impl Cluster {
         line: &str,
         body: &Value,
         limit: Duration,
-    ) -> Result<Answer, String> {
+    ) -> Result<HttpResponse, String> {
         self.nodes.on_any(async |addr| self.ask_at(addr, line, body, limit).await.into()).await
     }
 }

@@ -8,7 +8,7 @@ use quorate_env::Env;
 use serde::de::{DeserializeOwned, IgnoredAny};
 use serde_json::Value;
 
-use super::{Answer, Cluster, PATIENCE, Server};
+use super::{Cluster, HttpResponse, PATIENCE, Server};
 
 /// A request whose response contains a `T`. The module [`operations`](super::operations) has a
 /// constructor for each route.
@@ -22,7 +22,7 @@ pub struct Operation<T> {
 }
 
 /// The response of an operation that returns nothing.
-pub type Done = IgnoredAny;
+pub type EmptyResponse = IgnoredAny;
 
 /// A successful response.
 #[derive(Clone, Debug)]
@@ -79,7 +79,7 @@ impl<T: DeserializeOwned> Operation<T> {
         Self { line: line.into(), body, response: PhantomData }
     }
 
-    fn read(&self, answer: Answer) -> Result<Response<T>, RequestError> {
+    fn read(&self, answer: HttpResponse) -> Result<Response<T>, RequestError> {
         let status = answer.status;
         let json = answer.success().map_err(|reason| RequestError::Rejected { status, reason })?;
         let document = T::deserialize(&json).map_err(|error| {
@@ -153,7 +153,7 @@ mod tests {
 
     #[test]
     fn a_response_keeps_unknown_fields_and_requires_the_known_fields() {
-        let read = |body| operations::shards().read(Answer { status: 200, body });
+        let read = |body| operations::shards().read(HttpResponse { status: 200, body });
         let body = json!({ "seen_by": "n1", "shards": [], "later": 1 });
         assert_eq!(read(body.clone()).unwrap().json, body);
         assert!(matches!(read(json!({ "seen_by": "n1" })), Err(RequestError::Unreadable(_))));

@@ -19,7 +19,7 @@ use quorate_cluster::documents::shards::ShardList;
 use quorate_cluster::plan::{Change, Selection};
 use serde_json::{Value, json};
 
-use super::{Done, Operation, percent_encoded, segment};
+use super::{EmptyResponse, Operation, percent_encoded, segment};
 
 /// Adds a field to the JSON object `body`. Optional fields are omitted instead of being null,
 /// because earlier releases reject unknown fields.
@@ -49,30 +49,30 @@ pub fn members() -> Operation<Membership> {
 }
 
 /// Adds the node at `addr`, provided that the node has the name `id`.
-pub fn add_member(addr: &str, id: Option<&str>, is_learner: bool) -> Operation<Done> {
+pub fn add_member(addr: &str, id: Option<&str>, is_learner: bool) -> Operation<EmptyResponse> {
     let body = json!({ "addr": addr, "learner": is_learner });
     Operation::new("POST /v1/cluster/members", with_field(body, "id", id.map(Value::from)))
 }
 
 /// Replaces `member` with the node at `addr`, provided that the node has the name `id`.
-pub fn replace_member(member: &str, addr: &str, id: Option<&str>) -> Operation<Done> {
+pub fn replace_member(member: &str, addr: &str, id: Option<&str>) -> Operation<EmptyResponse> {
     let body = with_field(json!({ "addr": addr }), "id", id.map(Value::from));
     Operation::new(format!("POST {}/replace", member_path(member)), body)
 }
 
 /// Makes `member` a voter once it has caught up.
-pub fn promote_member(member: &str) -> Operation<Done> {
+pub fn promote_member(member: &str) -> Operation<EmptyResponse> {
     Operation::new(format!("POST {}/promote", member_path(member)), Value::Null)
 }
 
 /// Makes `member` a learner.
-pub fn demote_member(member: &str, quorum_check: QuorumCheck) -> Operation<Done> {
+pub fn demote_member(member: &str, quorum_check: QuorumCheck) -> Operation<EmptyResponse> {
     let line = format!("POST {}/demote{}", member_path(member), force_query(quorum_check));
     Operation::new(line, Value::Null)
 }
 
 /// Removes `member` permanently.
-pub fn remove_member(member: &str, quorum_check: QuorumCheck) -> Operation<Done> {
+pub fn remove_member(member: &str, quorum_check: QuorumCheck) -> Operation<EmptyResponse> {
     Operation::new(
         format!("DELETE {}{}", member_path(member), force_query(quorum_check)),
         Value::Null,
@@ -80,17 +80,17 @@ pub fn remove_member(member: &str, quorum_check: QuorumCheck) -> Operation<Done>
 }
 
 /// Transfers leadership to the member `to`, or else to the most up-to-date voter.
-pub fn transfer_leadership(to: Option<&str>) -> Operation<Done> {
+pub fn transfer_leadership(to: Option<&str>) -> Operation<EmptyResponse> {
     Operation::new("POST /v1/cluster/transfer", to.map_or(Value::Null, |to| json!({ "to": to })))
 }
 
 /// Replaces the member policy.
-pub fn set_policy(policy: &MemberPolicy) -> Operation<Done> {
+pub fn set_policy(policy: &MemberPolicy) -> Operation<EmptyResponse> {
     Operation::new("PUT /v1/cluster/policy", json!(PolicyView::from(policy)))
 }
 
 /// Removes the member policy.
-pub fn remove_policy() -> Operation<Done> {
+pub fn remove_policy() -> Operation<EmptyResponse> {
     Operation::new("DELETE /v1/cluster/policy", Value::Null)
 }
 
@@ -106,7 +106,7 @@ pub fn changes() -> Operation<Changes> {
 
 /// A request for more shards.
 #[derive(Clone, Copy, Debug)]
-pub enum Growth<'a> {
+pub enum GrowRequest<'a> {
     /// Gives a namespace this number of shards, and creates the namespace if necessary.
     Namespace {
         /// The prefixes of the namespace, or none for the default namespace.
@@ -120,18 +120,18 @@ pub enum Growth<'a> {
     Slots(&'a Slots),
 }
 
-impl Growth<'_> {
+impl GrowRequest<'_> {
     /// Starts the splits.
-    pub fn start(self) -> Operation<Done> {
+    pub fn start(self) -> Operation<EmptyResponse> {
         self.with_query("")
     }
 
     /// Runs the cluster's checks for the splits, and changes nothing.
-    pub fn dry_run(self) -> Operation<Done> {
+    pub fn dry_run(self) -> Operation<EmptyResponse> {
         self.with_query("?dry_run=true")
     }
 
-    fn with_query(self, query: &str) -> Operation<Done> {
+    fn with_query(self, query: &str) -> Operation<EmptyResponse> {
         let (action, body) = match self {
             Self::Namespace { prefixes, shards, force } => {
                 let named = (!prefixes.is_empty()).then(|| json!(Prefixes::from(prefixes)));
@@ -149,12 +149,12 @@ pub fn balance(is_dry_run: bool) -> Operation<Balance> {
 }
 
 /// Cancels the splits and moves that can still be cancelled.
-pub fn cancel_changes() -> Operation<Done> {
+pub fn cancel_changes() -> Operation<EmptyResponse> {
     Operation::new("POST /v1/cluster/shards/cancel", Value::Null)
 }
 
 /// Abandons the current split, and loses the writes of its new shard.
-pub fn adopt_split() -> Operation<Done> {
+pub fn adopt_split() -> Operation<EmptyResponse> {
     Operation::new("POST /v1/cluster/shards/adopt?force=true", Value::Null)
 }
 
@@ -198,13 +198,13 @@ pub fn quotas() -> Operation<QuotaList> {
 }
 
 /// Limits the memory of the namespace that has `prefixes`.
-pub fn set_quota(prefixes: &[Prefix], bytes: u64) -> Operation<Done> {
+pub fn set_quota(prefixes: &[Prefix], bytes: u64) -> Operation<EmptyResponse> {
     let body = json!({ "prefixes": Prefixes::from(prefixes), "quota_bytes": bytes });
     Operation::new("POST /v1/cluster/quotas/set", body)
 }
 
 /// Removes the quota of the namespace that has `prefixes`.
-pub fn remove_quota(prefixes: &[Prefix]) -> Operation<Done> {
+pub fn remove_quota(prefixes: &[Prefix]) -> Operation<EmptyResponse> {
     let body = json!({ "prefixes": Prefixes::from(prefixes) });
     Operation::new("POST /v1/cluster/quotas/remove", body)
 }

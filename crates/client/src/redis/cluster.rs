@@ -5,12 +5,12 @@ use quorate_api::limits::MEMBERS_MAX;
 use quorate_resp::Value;
 
 use super::connection::{Connection, Endpoint, encoded, is_temporary};
-use crate::halt::{Halt, Outcome};
+use crate::halt::{Outcome, StepError};
 use crate::{Attempt, Nodes, shown};
 
 /// A function that prepares each new connection, and returns the addresses of any other nodes that
 /// it discovers.
-pub type Greeting = fn(&mut Connection) -> Outcome<Vec<String>>;
+pub type ConnectHook = fn(&mut Connection) -> Outcome<Vec<String>>;
 
 /// The nodes of a cluster, and the connection to the one in use.
 #[derive(Debug)]
@@ -24,15 +24,15 @@ pub struct Cluster {
 #[derive(Debug)]
 struct Link {
     way_in: Endpoint,
-    greeting: Greeting,
+    greeting: ConnectHook,
     connection: Option<Connection>,
     /// The node addresses that the last greeting returned.
     learned: Vec<String>,
 }
 
 /// Creates the failure for an error reply, or for a reply of an unexpected type.
-pub fn unexpected(reply: &Value) -> Halt {
-    Halt::Failed(match reply {
+pub fn unexpected(reply: &Value) -> StepError {
+    StepError::Failed(match reply {
         Value::Error(why) => shown::text(why.as_bytes()),
         other => format!("the node sent an unexpected reply: {other:?}"),
     })
@@ -67,7 +67,7 @@ impl Cluster {
     }
 
     /// Like `new`, and runs `greeting` on each new connection.
-    pub fn greeted(way_in: Endpoint, addrs: Vec<String>, greeting: Greeting) -> Self {
+    pub fn greeted(way_in: Endpoint, addrs: Vec<String>, greeting: ConnectHook) -> Self {
         let link = Link { way_in, greeting, connection: None, learned: Vec::new() };
         Self { nodes: Nodes::new(addrs), link, db: 0 }
     }
@@ -95,10 +95,10 @@ impl Cluster {
     /// true.
     ///
     /// # Errors
-    /// Any other failure of `work`, or [`Halt::Broken`] with the reasons of all nodes.
+    /// Any other failure of `work`, or [`StepError::Broken`] with the reasons of all nodes.
     pub fn on_any<T>(
         &mut self,
-        passes_on: impl Fn(&Halt) -> bool,
+        passes_on: impl Fn(&StepError) -> bool,
         mut work: impl FnMut(&mut Connection) -> Outcome<T>,
     ) -> Outcome<T> {
         let Self { nodes, link, db } = self;
@@ -114,7 +114,7 @@ impl Cluster {
                 nodes.add(addr);
             }
         }
-        done.map_err(Halt::Broken)?
+        done.map_err(StepError::Broken)?
     }
 
     /// Switches to a node that has a majority. If there is none, any node can still report the
@@ -130,7 +130,7 @@ impl Cluster {
     /// # Errors
     /// No node responds.
     pub fn connection(&mut self) -> Outcome<&mut Connection> {
-        self.on_any(Halt::is_broken, |_| Ok(()))?;
+        self.on_any(StepError::is_broken, |_| Ok(()))?;
         Ok(self.link.connection.as_mut().expect("a node has answered"))
     }
 
@@ -139,7 +139,7 @@ impl Cluster {
     /// # Errors
     /// No node serves the command. An error reply is returned as a value.
     pub fn read(&mut self, words: &[&[u8]]) -> Outcome<Value> {
-        self.on_any(Halt::is_broken, |connection| connection.call(words))
+        self.on_any(StepError::is_broken, |connection| connection.call(words))
     }
 
     /// Sends `count` encoded reads, and returns their replies.
@@ -147,7 +147,7 @@ impl Cluster {
     /// # Errors
     /// No node serves the reads.
     pub fn read_all(&mut self, reads: &[u8], count: usize) -> Outcome<Vec<Value>> {
-        self.on_any(Halt::is_broken, |connection| {
+        self.on_any(StepError::is_broken, |connection| {
             connection.send(reads)?;
             (0..count).map(|_| connection.answer()).collect()
         })
@@ -158,8 +158,9 @@ impl Cluster {
     /// # Errors
     /// No node serves the write, or its outcome is unknown.
     pub fn write(&mut self, words: &[&[u8]]) -> Outcome<Value> {
-        self.on_any(Halt::is_broken, |connection| {
-            let unknown = |why| Halt::Failed(format!("{why}; the write may have taken effect"));
+        self.on_any(StepError::is_broken, |connection| {
+            let unknown =
+                |why| StepError::Failed(format!("{why}; the write may have taken effect"));
             let reply = connection.send(&encoded(words)).and_then(|()| connection.receive());
             match reply.map_err(|halt| unknown(halt.to_string()))? {
                 Value::Error(why) if is_temporary(&why) && !why.starts_with("UNKNOWN") => {

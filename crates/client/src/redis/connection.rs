@@ -12,7 +12,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 use crate::advice;
 use crate::cause::ConnectionFailure;
-use crate::halt::{Halt, Outcome};
+use crate::halt::{Outcome, StepError};
 use crate::login::Login;
 
 /// How long to wait for expected data from the server. Redis pings its replicas every 10 seconds.
@@ -59,10 +59,10 @@ impl Endpoint {
 
     /// Connects, and logs in.
     pub fn connect(&self) -> Outcome<Connection> {
-        let executor = Executor::new().map_err(|error| Halt::Failed(error.to_string()))?;
+        let executor = Executor::new().map_err(|error| StepError::Failed(error.to_string()))?;
         let connecting = async { within(CONNECT_TIME_MAX, self.net.connect(&self.addr)).await };
         let stream = executor.run(connecting).map_err(|error| {
-            Halt::Broken(self.advised(advice::unreachable(&error))).within(&self.addr)
+            StepError::Broken(self.advised(advice::unreachable(&error))).within(&self.addr)
         })?;
         let mut connection = Connection {
             addr: self.addr.clone(),
@@ -82,7 +82,8 @@ impl Endpoint {
             }
             Some(Login { user, password }) => connection.call(&["AUTH", user, password]),
         };
-        let greeting = greeting.map_err(|halt| Halt::Broken(self.advised(halt.to_string())))?;
+        let greeting =
+            greeting.map_err(|halt| StepError::Broken(self.advised(halt.to_string())))?;
         let text = match greeting {
             Value::Error(text) if text.starts_with("NOAUTH") => {
                 format!(
@@ -94,7 +95,7 @@ impl Endpoint {
             Value::Error(text) if !text.starts_with("NOPERM") => self.advised(text),
             _ => return Ok(Connection { silence_max: SILENCE_MAX, ..connection }),
         };
-        Err(Halt::Failed(text).within(&self.addr))
+        Err(StepError::Failed(text).within(&self.addr))
     }
 
     /// Adds the flag that fixes a failure of TLS.
@@ -147,8 +148,8 @@ impl fmt::Debug for Connection {
 
 impl Connection {
     /// Creates a retryable error for this connection.
-    pub fn broken(&self, why: impl fmt::Display) -> Halt {
-        Halt::Broken(why.to_string()).within(&self.addr)
+    pub fn broken(&self, why: impl fmt::Display) -> StepError {
+        StepError::Broken(why.to_string()).within(&self.addr)
     }
 
     /// Sends encoded commands.
@@ -188,7 +189,7 @@ impl Connection {
     }
 
     /// Creates the error for a server that has not sent the expected data in time.
-    pub fn silent(&self) -> Halt {
+    pub fn silent(&self) -> StepError {
         self.broken(format!("the server has sent no data for {:?}", self.silence_max))
     }
 
@@ -205,7 +206,7 @@ impl Connection {
     /// The next reply, if all of it has arrived.
     pub fn arrived(&mut self) -> Outcome<Option<Value>> {
         let unread = self.input.get(self.taken..).unwrap_or_default();
-        let failed = |error| Halt::Failed(format!("{}: {error}", self.addr));
+        let failed = |error| StepError::Failed(format!("{}: {error}", self.addr));
         let (taken, value) = self.decoder.decode(unread).map_err(failed)?;
         self.taken += taken;
         Ok(value)
@@ -240,7 +241,7 @@ impl Connection {
         match self.call(words)? {
             Value::Error(text) => {
                 let name = words.first().unwrap_or(&"");
-                Err(Halt::refusal(&self.addr, name, &text))
+                Err(StepError::refusal(&self.addr, name, &text))
             }
             value => Ok(value),
         }

@@ -1,7 +1,7 @@
 //! Receives the RDB file that a server sends in reply to SYNC or PSYNC.
 
 use super::connection::Connection;
-use crate::halt::{Halt, Outcome};
+use crate::halt::{Outcome, StepError};
 
 /// The length of the end marker of a transfer whose size is not known in advance.
 pub const MARK_BYTES: usize = 40;
@@ -16,7 +16,7 @@ pub struct Transfer<'a> {
     mark: Vec<u8>,
     /// The number of bytes of the connection's input that were last returned to the caller.
     taken: usize,
-    broken: Option<Halt>,
+    broken: Option<StepError>,
 }
 
 impl<'a> Transfer<'a> {
@@ -36,7 +36,7 @@ impl<'a> Transfer<'a> {
                 (_, Some(Ok(length))) => (length, Vec::new()),
                 _ => {
                     let why = format!("{} sent {line:?} instead of an RDB snapshot", from.addr);
-                    return Err(Halt::Failed(why));
+                    return Err(StepError::Failed(why));
                 }
             };
         Ok(Self { from, left, mark, taken: 0, broken: None })

@@ -14,10 +14,10 @@ use super::spread::NAMED_MAX;
 
 /// A member's name, the offset of its wall clock from a reference clock, and the uncertainty of
 /// that offset, both in milliseconds.
-pub type Clock<'a> = (&'a str, (i64, u64));
+pub type ClockOffset<'a> = (&'a str, (i64, u64));
 
 /// Returns the cluster-wide findings from the reports of the members that responded.
-pub fn of_cluster(from: &Report, answered: &[&Report], known: &[Clock<'_>]) -> Vec<Finding> {
+pub fn of_cluster(from: &Report, answered: &[&Report], known: &[ClockOffset<'_>]) -> Vec<Finding> {
     let mut findings = vec![who_reaches_whom(answered), clocks(known), versions(from, answered)];
     findings.extend(super::presentation::findings(answered));
     findings.extend(super::culprit::findings(answered));
@@ -213,8 +213,8 @@ fn who_reaches_whom(answered: &[&Report]) -> Finding {
 const CLOCKS_APART_MS: u64 = 500;
 const CLOCKS_FAR_MS: u64 = 5_000;
 
-fn clocks(known: &[Clock<'_>]) -> Finding {
-    let ahead = |(_, (ahead, _)): &Clock<'_>| *ahead;
+fn clocks(known: &[ClockOffset<'_>]) -> Finding {
+    let ahead = |(_, (ahead, _)): &ClockOffset<'_>| *ahead;
     let (Some(first), Some(last)) =
         (known.iter().min_by_key(|it| ahead(it)), known.iter().max_by_key(|it| ahead(it)))
     else {

@@ -7,7 +7,7 @@ use quorate_api::namespace::Namespaces;
 use quorate_api::prefix::{PrefixMap, PrefixSet};
 
 /// A database and a key prefix.
-pub(super) type Label = (u8, Vec<u8>);
+pub(super) type KeyPrefix = (u8, Vec<u8>);
 
 /// A longer segment is unlikely to name an application. Two segments must fit into a prefix.
 const SEGMENT_BYTES_MAX: usize = quorate_api::limits::PREFIX_BYTES_MAX / 2;
@@ -16,7 +16,7 @@ const DIGITS_MAX: usize = 4;
 
 /// The prefixes that the operator has configured, each with its length.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Labels {
+pub(super) struct PrefixTable {
     namespaces: PrefixMap<usize>,
     caches: PrefixMap<usize>,
 }
@@ -37,17 +37,17 @@ fn name_length(key: &[u8]) -> usize {
 }
 
 /// Returns true if all keys of `inner` also start with `outer`.
-pub(super) fn covers(outer: &Label, inner: &Label) -> bool {
+pub(super) fn covers(outer: &KeyPrefix, inner: &KeyPrefix) -> bool {
     outer.0 == inner.0 && inner.1.starts_with(&outer.1)
 }
 
-impl Labels {
+impl PrefixTable {
     pub(super) fn new(namespaces: &Namespaces, caches: &PrefixSet) -> Self {
         Self { namespaces: lengths(namespaces.prefixes()), caches: lengths(caches) }
     }
 
     /// Returns the label of `key`. A cache or a database other than 0 counts as one application.
-    pub(super) fn of_key(&self, db: u8, key: &[u8]) -> Label {
+    pub(super) fn of_key(&self, db: u8, key: &[u8]) -> KeyPrefix {
         let mut length = self.configured_length(db, key);
         if db == 0 && !self.caches.contains(db, key) {
             let first = name_length(key);
@@ -57,12 +57,12 @@ impl Labels {
     }
 
     /// Returns the next shorter label, or `None` for a database or a configured prefix.
-    pub(super) fn parent(&self, (db, bytes): &Label) -> Option<Label> {
+    pub(super) fn parent(&self, (db, bytes): &KeyPrefix) -> Option<KeyPrefix> {
         let (_, shorter) = bytes.split_last()?;
         (self.configured_length(*db, bytes) < bytes.len()).then(|| self.of_key(*db, shorter))
     }
 
-    pub(super) fn is_cache(&self, (db, bytes): &Label) -> bool {
+    pub(super) fn is_cache(&self, (db, bytes): &KeyPrefix) -> bool {
         self.caches.contains(*db, bytes)
     }
 

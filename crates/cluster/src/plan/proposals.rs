@@ -14,7 +14,7 @@ use quorate_api::namespace::Namespaces;
 use quorate_api::prefix::Prefix;
 use quorate_api::shards::{Ownership, ShardId, ShardMap, Slots};
 
-use super::labels::{Label, Labels, covers};
+use super::labels::{KeyPrefix, PrefixTable, covers};
 use super::summary::{ClientInfo, Row, Summary};
 
 /// The number of groups in a plan.
@@ -69,7 +69,7 @@ pub(super) struct Group {
 /// Returns the busiest groups, in descending order. Each command assumes the earlier commands.
 pub(super) fn propose(
     summary: &mut Summary,
-    labels: &Labels,
+    labels: &PrefixTable,
     map: &ShardMap,
     benefit: Benefit,
 ) -> Vec<Group> {
@@ -132,8 +132,8 @@ fn join_searched(summary: &mut Summary) {
 
 /// Joins prefixes such as `rq:job:` and `rq:worker:` with their parent, because they belong to one
 /// application. That also holds for BullMQ's queues, which only a flow's rare requests combine.
-fn join_families(summary: &mut Summary, labels: &Labels) {
-    let mut families = BTreeMap::<Label, BTreeSet<Label>>::new();
+fn join_families(summary: &mut Summary, labels: &PrefixTable) {
+    let mut families = BTreeMap::<KeyPrefix, BTreeSet<KeyPrefix>>::new();
     for row in &summary.rows {
         let mut child = row.label.clone();
         while let Some(parent) = labels.parent(&child) {

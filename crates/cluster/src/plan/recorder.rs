@@ -6,7 +6,7 @@ use quorate_api::namespace::{NamespaceId, Namespaces};
 use quorate_api::scope::{CrossSlotReport, FullScope, is_divided};
 use quorate_api::traffic::{ObservedAccess, Observer, Origin, ScriptRun};
 
-use super::labels::{Label, Labels};
+use super::labels::{KeyPrefix, PrefixTable};
 use super::rules::{Access, Rules, Usage, accesses, calls, is_script, scope_of_run};
 use super::summary::{CALLERS_MAX, ClientInfo, EXAMPLES_MAX, Example, Summary};
 
@@ -36,7 +36,7 @@ struct LastWrite {
 /// A key that a connection has written.
 #[derive(Debug)]
 struct WrittenKey {
-    label: Label,
+    label: KeyPrefix,
     future: NamespaceId,
     text: String,
 }
@@ -45,7 +45,7 @@ struct WrittenKey {
 #[derive(Debug)]
 pub struct Recorder {
     rules: Rules,
-    labels: Labels,
+    labels: PrefixTable,
     spread_caches: Namespaces,
     visibility: Visibility,
     last_writes: BTreeMap<u64, LastWrite>,

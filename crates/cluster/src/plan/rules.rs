@@ -8,7 +8,7 @@ use quorate_api::shards::ShardMap;
 use quorate_api::traffic::{ObservedAccess, ScriptRun};
 use quorate_api::{Call, OwnedCall};
 
-use super::labels::Labels;
+use super::labels::PrefixTable;
 
 /// The layouts that a watch compares.
 #[derive(Clone, Debug)]
@@ -41,8 +41,8 @@ impl Rules {
         Ok(namespace)
     }
 
-    pub(super) fn labels(&self) -> Labels {
-        Labels::new(&self.current, &self.caches)
+    pub(super) fn labels(&self) -> PrefixTable {
+        PrefixTable::new(&self.current, &self.caches)
     }
 
     /// Returns a layout in which all caches form one spread namespace.

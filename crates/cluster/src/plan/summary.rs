@@ -5,7 +5,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use super::labels::{Label, Labels, covers};
+use super::labels::{KeyPrefix, PrefixTable, covers};
 
 /// Beyond this number of rows, only databases and configured prefixes get a new row.
 const ROWS_MAX: usize = 1024;
@@ -71,7 +71,7 @@ impl fmt::Display for Example {
 /// The traffic of one label.
 #[derive(Debug, Default, Deserialize, Serialize)]
 pub(super) struct Row {
-    pub(super) label: Label,
+    pub(super) label: KeyPrefix,
     /// Rows whose keys were used together have the same number.
     pub(super) group: usize,
     pub(super) requests: u64,
@@ -105,12 +105,12 @@ pub struct Summary {
 }
 
 impl Summary {
-    fn position(&self, label: &Label) -> Result<usize, usize> {
+    fn position(&self, label: &KeyPrefix) -> Result<usize, usize> {
         self.rows.binary_search_by(|row| row.label.cmp(label))
     }
 
     /// Returns the row of `label`, and creates the row regardless of any limit.
-    pub(super) fn row(&mut self, label: &Label) -> &mut Row {
+    pub(super) fn row(&mut self, label: &KeyPrefix) -> &mut Row {
         let at = self.position(label).unwrap_or_else(|at| {
             let row = Row { label: label.clone(), group: self.rows.len(), ..Row::default() };
             self.rows.insert(at, row);
@@ -120,7 +120,7 @@ impl Summary {
     }
 
     /// Returns the row of `label`, or of a shorter label if there is no room.
-    pub(super) fn bounded_row(&mut self, labels: &Labels, mut label: Label) -> &mut Row {
+    pub(super) fn bounded_row(&mut self, labels: &PrefixTable, mut label: KeyPrefix) -> &mut Row {
         while self.position(&label).is_err()
             && let Some(parent) = labels.parent(&label)
         {
@@ -158,7 +158,7 @@ impl Summary {
     }
 
     /// Adds the summary of another node.
-    pub(super) fn merge(&mut self, labels: &Labels, other: Self) {
+    pub(super) fn merge(&mut self, labels: &PrefixTable, other: Self) {
         for rows in other.groups() {
             let mut groups = BTreeSet::new();
             for from in rows {

@@ -9,7 +9,7 @@ use crate::error::OpenError;
 
 /// The calls of a [`Builder`](crate::Builder) that say how the node enters its cluster.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Joining {
+pub(super) struct JoinOptions {
     /// True if `bootstrap` was called.
     pub(super) bootstraps: bool,
     /// True if `join` was called.
@@ -18,7 +18,7 @@ pub(super) struct Joining {
     pub(super) expected: Option<(usize, Vec<String>)>,
 }
 
-impl Joining {
+impl JoinOptions {
     /// Validates the calls, and adds their addresses to the seeds of `node`. `by_name` is true on
     /// an in-process network.
     pub(super) fn apply(&self, node: &mut Config, by_name: bool) -> Result<(), OpenError> {

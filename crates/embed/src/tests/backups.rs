@@ -20,9 +20,9 @@ fn noise(bytes: usize, seed: u64) -> Vec<u8> {
 }
 
 /// A writer that calls a closure for each write, and discards the bytes.
-struct Hook<F>(F);
+struct CallbackWriter<F>(F);
 
-impl<F: FnMut() -> io::Result<()>> Write for Hook<F> {
+impl<F: FnMut() -> io::Result<()>> Write for CallbackWriter<F> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         (self.0)().map(|()| bytes.len())
     }
@@ -97,7 +97,7 @@ fn a_backup_fails_if_its_writer_fails_and_the_next_backup_succeeds() {
     run(async {
         let node = alone().await;
         let store = node.store().timeout(LONG);
-        let full = Hook(|| Err(io::ErrorKind::StorageFull.into()));
+        let full = CallbackWriter(|| Err(io::ErrorKind::StorageFull.into()));
         match store.backup(full).await.map(drop) {
             Err(BackupError::Write(error)) => assert_eq!(error.kind(), io::ErrorKind::StorageFull),
             other => panic!("{other:?}"),
@@ -114,7 +114,7 @@ fn a_backup_fails_if_the_node_is_dropped_before_the_last_chunk() {
         store.set(key.to_string(), noise(1 << 20, key)).unwrap();
     }
     let mut node = Some(node);
-    let dropping = Hook(|| {
+    let dropping = CallbackWriter(|| {
         drop(node.take());
         Ok(())
     });

@@ -23,7 +23,7 @@ use quorate_api::{
 };
 use quorate_env::{Env, Net as _};
 use quorate_etcd::{Origin, gateway};
-use quorate_http::Mounted;
+use quorate_http::MountRequest;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 use super::LONG;
@@ -139,7 +139,7 @@ impl FrontEnds {
         let etcd = quorate_etcd::Server::new(node, env.clone(), quorate_etcd::Options::default());
         let (mount, mut of_gateway) = crate::etcd::mount();
         env.tasks.spawn(Box::pin(async move {
-            while let Some(Mounted { head, body, respond, .. }) = of_gateway.recv().await {
+            while let Some(MountRequest { head, body, respond, .. }) = of_gateway.recv().await {
                 let read = async |most| Ok(body.read(most).await.ok().unwrap());
                 gateway::serve(Rc::clone(&etcd), (head, Origin::default()), read, respond).await;
             }

@@ -120,7 +120,7 @@ pub(super) struct DiskTree {
 
 impl std::fmt::Debug for DiskTree {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "Base({})", self.home.path().display())
+        write!(f, "DiskTree({})", self.home.path().display())
     }
 }
 

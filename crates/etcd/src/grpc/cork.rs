@@ -13,7 +13,7 @@ use bytes::{Buf as _, BytesMut};
 use quorate_env::Stream;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-use super::inbound::Inbound;
+use super::inbound::InputBuffer;
 
 /// Buffered output is sent immediately once it reaches this size.
 const GATHERED_BYTES_MAX: usize = 64 * 1024;
@@ -21,21 +21,21 @@ const GATHERED_BYTES_MAX: usize = 64 * 1024;
 /// A stream that ignores flushes, and sends its output after each poll of the connection. Clones
 /// share the stream.
 #[derive(Clone)]
-pub(super) struct Cork(Rc<RefCell<State>>);
+pub(super) struct CorkedStream(Rc<RefCell<State>>);
 
 struct State {
     stream: Box<dyn Stream>,
-    inbound: Inbound,
+    inbound: InputBuffer,
     gathered: BytesMut,
     /// Something was written since the stream was last flushed.
     is_unflushed: bool,
 }
 
-impl Cork {
+impl CorkedStream {
     pub(super) fn new(stream: Box<dyn Stream>) -> Self {
         Self(Rc::new(RefCell::new(State {
             stream,
-            inbound: Inbound::new(),
+            inbound: InputBuffer::new(),
             gathered: BytesMut::new(),
             is_unflushed: false,
         })))
@@ -74,7 +74,7 @@ impl Cork {
     }
 }
 
-impl AsyncRead for Cork {
+impl AsyncRead for CorkedStream {
     fn poll_read(
         self: Pin<&mut Self>,
         cx: &mut Context<'_>,
@@ -85,7 +85,7 @@ impl AsyncRead for Cork {
     }
 }
 
-impl AsyncWrite for Cork {
+impl AsyncWrite for CorkedStream {
     fn poll_write(
         self: Pin<&mut Self>,
         cx: &mut Context<'_>,

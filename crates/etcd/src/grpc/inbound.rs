@@ -32,13 +32,13 @@ const AUTHORITY_NAMES: [&[u8]; 2] = [b"\x0a:authority", b"\x88\xb8\x3b\x53\x39\x
 const REPLACEMENT: &[u8] = b"\x01x";
 
 /// Buffers the bytes from a client, and rewrites its HEADERS frames.
-pub(super) struct Inbound {
+pub(super) struct InputBuffer {
     arrived: BytesMut,
     /// The number of bytes to pass through unchanged before the next frame begins.
     passing: usize,
 }
 
-impl Inbound {
+impl InputBuffer {
     pub(super) fn new() -> Self {
         Self { arrived: BytesMut::new(), passing: PREFACE_BYTES }
     }
@@ -185,7 +185,7 @@ mod tests {
         let long = [&b"\x7f\x49"[..], &[b'/'; 200]].concat();
         for sent in [frames(b"\x0ahttp://a:1"), frames(b"\x81\x1f"), frames(&long)] {
             for size in 1..sent.len() {
-                let (mut inbound, mut space) = (Inbound::new(), vec![0; sent.len()]);
+                let (mut inbound, mut space) = (InputBuffer::new(), vec![0; sent.len()]);
                 let mut out = ReadBuf::new(&mut space);
                 for piece in sent.chunks(size) {
                     inbound.arrived.extend_from_slice(piece);

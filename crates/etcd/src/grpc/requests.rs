@@ -7,12 +7,12 @@ use h2::RecvStream;
 use quorate_api::buffers::Charge;
 
 use super::stream::cancelled;
-use super::windows::Windows;
+use super::windows::FlowControl;
 use crate::call::Call;
 use crate::frame::Deframer;
 use crate::method::Method;
 use crate::status::Status;
-use crate::wire::Received;
+use crate::wire::RecvResult;
 
 /// Messages up to this size never wait, so lease renewals and locks overtake a bulk load on their
 /// connection. The limits on calls bound the memory of these messages.
@@ -24,14 +24,14 @@ pub(super) struct Requests<'a> {
     /// The buffer pool charge for the latest message, until the call ends or requests another.
     charge: Charge,
     method: Method,
-    windows: &'a Windows,
-    /// This stream's contributions to [`Windows::withheld`] and [`Windows::incomplete`].
+    windows: &'a FlowControl,
+    /// This stream's contributions to [`FlowControl::withheld`] and [`FlowControl::incomplete`].
     withheld: usize,
     incomplete: usize,
 }
 
 impl<'a> Requests<'a> {
-    pub(super) fn new(call: &Call, windows: &'a Windows, body: RecvStream) -> Self {
+    pub(super) fn new(call: &Call, windows: &'a FlowControl, body: RecvStream) -> Self {
         Self {
             body,
             deframer: Deframer::default(),
@@ -48,7 +48,7 @@ impl<'a> Requests<'a> {
     }
 
     /// Returns the next message, which may have `bytes_max` bytes, or `None` after the last one.
-    pub(super) fn poll_next(&mut self, cx: &mut Context<'_>, bytes_max: usize) -> Poll<Received> {
+    pub(super) fn poll_next(&mut self, cx: &mut Context<'_>, bytes_max: usize) -> Poll<RecvResult> {
         let received = self.poll_message(cx, bytes_max);
         let awaits_client = received.is_pending() && !self.awaits_memory();
         self.set_incomplete(if awaits_client { self.charge.bytes() } else { 0 });
@@ -60,7 +60,7 @@ impl<'a> Requests<'a> {
         received
     }
 
-    fn poll_message(&mut self, cx: &mut Context<'_>, bytes_max: usize) -> Poll<Received> {
+    fn poll_message(&mut self, cx: &mut Context<'_>, bytes_max: usize) -> Poll<RecvResult> {
         loop {
             if self.poll_memory(cx, bytes_max).is_ready() {
                 if self.withheld > 0 {

@@ -15,15 +15,15 @@ use http::{HeaderMap, HeaderValue, Request, Response, StatusCode, header};
 
 use super::CONTENT_TYPE;
 use super::requests::Requests;
-use super::windows::Windows;
+use super::windows::FlowControl;
 use crate::call::{Call, Metadata};
 use crate::method::Method;
-use crate::peer::{Peer, QueuedResponse, Size};
+use crate::peer::{Peer, QueuedResponse, SizeClass};
 use crate::server::Server;
 use crate::services;
 use crate::stats::CallRecorder;
 use crate::status::Status;
-use crate::wire::{CallTransport, Format, Received};
+use crate::wire::{CallTransport, Format, RecvResult};
 
 const METADATA: [&str; 2] = ["token", "hasleader"];
 
@@ -31,7 +31,7 @@ const METADATA: [&str; 2] = ["token", "hasleader"];
 pub(super) async fn serve(
     server: &Rc<Server>,
     peer: &Rc<Peer>,
-    windows: &Windows,
+    windows: &FlowControl,
     request: Request<RecvStream>,
     mut respond: SendResponse<QueuedResponse>,
 ) {
@@ -133,7 +133,7 @@ fn refuse_other(peer: &Peer, respond: &mut SendResponse<QueuedResponse>) {
         head.headers_mut().insert(name, HeaderValue::from_static(value));
     }
     let body = respond.send_response(head, false);
-    drop(body.and_then(|mut body| body.send_data(peer.hold(Size::Small, text.into()), true)));
+    drop(body.and_then(|mut body| body.send_data(peer.hold(SizeClass::Small, text.into()), true)));
 }
 
 struct Stream<'a> {
@@ -169,7 +169,7 @@ impl Stream<'_> {
 }
 
 impl CallTransport for Stream<'_> {
-    fn poll_receive(&self, cx: &mut Context<'_>, bytes_max: usize) -> Poll<Received> {
+    fn poll_receive(&self, cx: &mut Context<'_>, bytes_max: usize) -> Poll<RecvResult> {
         let request = ready!(self.requests.borrow_mut().poll_next(cx, bytes_max))?;
         if let Some(request) = &request {
             self.server.stats.received_bytes.update(|all| all + request.len());

@@ -20,7 +20,7 @@ pub(super) const CONNECTION_WINDOW_BYTES: u32 = 16 * STREAM_WINDOW_BYTES;
 const NARROW_WINDOW_BYTES: u32 = 16 * 1024;
 
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
-enum Width {
+enum WindowState {
     #[default]
     Wide,
     /// The client has not acknowledged the narrow windows yet.
@@ -30,16 +30,16 @@ enum Width {
 
 /// The flow control state that the calls of one connection share.
 #[derive(Default)]
-pub(super) struct Windows {
+pub(super) struct FlowControl {
     /// The number of bytes received for requests that are waiting for memory.
     pub(super) withheld: Cell<usize>,
     /// The total size of the requests that have their memory, but have not arrived completely.
     pub(super) incomplete: Cell<usize>,
-    width: Cell<Width>,
+    width: Cell<WindowState>,
     extension: Cell<u32>,
 }
 
-impl Windows {
+impl FlowControl {
     /// Updates the windows after calls have run or frames have arrived.
     pub(super) fn adjust(&self, cx: &Context<'_>, connection: &mut Connection) {
         let withheld = u32::try_from(self.withheld.get()).expect("a window has 31 bits");
@@ -47,18 +47,22 @@ impl Windows {
         let mut announce = |bytes| connection.set_initial_window_size(bytes).is_ok();
         let is_crowded = withheld >= CONNECTION_WINDOW_BYTES / 2;
         let width = match self.width.get() {
-            Width::Wide if is_crowded && announce(NARROW_WINDOW_BYTES) => Width::Narrowing,
-            Width::Narrowing | Width::Narrow if withheld == 0 && announce(STREAM_WINDOW_BYTES) => {
-                Width::Wide
+            WindowState::Wide if is_crowded && announce(NARROW_WINDOW_BYTES) => {
+                WindowState::Narrowing
+            }
+            WindowState::Narrowing | WindowState::Narrow
+                if withheld == 0 && announce(STREAM_WINDOW_BYTES) =>
+            {
+                WindowState::Wide
             }
             // Repeating the setting is the only way to learn of the acknowledgement from `h2`.
-            Width::Narrowing if announce(NARROW_WINDOW_BYTES) => Width::Narrow,
+            WindowState::Narrowing if announce(NARROW_WINDOW_BYTES) => WindowState::Narrow,
             unchanged => unchanged,
         };
         if self.width.replace(width) != width {
             cx.waker().wake_by_ref();
         }
-        let extension = if width == Width::Narrow { withheld } else { 0 };
+        let extension = if width == WindowState::Narrow { withheld } else { 0 };
         if self.extension.replace(extension) != extension {
             connection.set_target_window_size(CONNECTION_WINDOW_BYTES + extension);
         }

@@ -57,7 +57,7 @@ pub trait Message: prost::Message + Default + PartialEq + 'static {
 pub(super) trait Value: Default + PartialEq {
     fn encode(&self, tag: u32, out: &mut impl BufMut);
     fn encoded_len(&self, tag: u32) -> usize;
-    fn merge(&mut self, _: WireType, _: &mut impl Buf, _: DecodeContext) -> Decoded;
+    fn merge(&mut self, _: WireType, _: &mut impl Buf, _: DecodeContext) -> DecodeResult;
     fn write_json(&self, out: &mut Vec<u8>);
     fn read_json(json: &Json) -> Result<Self, String>;
 
@@ -70,7 +70,7 @@ pub(super) trait Value: Default + PartialEq {
         wire: WireType,
         input: &mut impl Buf,
         context: DecodeContext,
-    ) -> Decoded {
+    ) -> DecodeResult {
         let mut value = Self::default();
         Value::merge(&mut value, wire, input, context)?;
         list.push(value);
@@ -78,14 +78,14 @@ pub(super) trait Value: Default + PartialEq {
     }
 }
 
-type Decoded = Result<(), DecodeError>;
+type DecodeResult = Result<(), DecodeError>;
 
 /// A field: one value that is left out when it is zero, an optional one, or a list.
 pub(super) trait Field: Sized {
     fn is_set(&self) -> bool;
     fn encode(&self, tag: u32, out: &mut impl BufMut);
     fn encoded_len(&self, tag: u32) -> usize;
-    fn merge(&mut self, _: WireType, _: &mut impl Buf, _: DecodeContext) -> Decoded;
+    fn merge(&mut self, _: WireType, _: &mut impl Buf, _: DecodeContext) -> DecodeResult;
     fn write_json(&self, out: &mut Vec<u8>);
     fn json_bytes_at_most(&self) -> usize;
     fn read_json(json: &Json) -> Result<Self, String>;
@@ -106,7 +106,12 @@ impl<T: Value> Field for T {
         if self.is_set() { Value::encoded_len(self, tag) } else { 0 }
     }
 
-    fn merge(&mut self, wire: WireType, input: &mut impl Buf, context: DecodeContext) -> Decoded {
+    fn merge(
+        &mut self,
+        wire: WireType,
+        input: &mut impl Buf,
+        context: DecodeContext,
+    ) -> DecodeResult {
         Value::merge(self, wire, input, context)
     }
 
@@ -136,7 +141,12 @@ impl<T: Value> Field for Option<T> {
         self.as_ref().map_or(0, |value| Value::encoded_len(value, tag))
     }
 
-    fn merge(&mut self, wire: WireType, input: &mut impl Buf, context: DecodeContext) -> Decoded {
+    fn merge(
+        &mut self,
+        wire: WireType,
+        input: &mut impl Buf,
+        context: DecodeContext,
+    ) -> DecodeResult {
         Value::merge(self.get_or_insert_default(), wire, input, context)
     }
 
@@ -166,7 +176,12 @@ impl<T: Value> Field for Vec<T> {
         self.iter().map(|value| Value::encoded_len(value, tag)).sum()
     }
 
-    fn merge(&mut self, wire: WireType, input: &mut impl Buf, context: DecodeContext) -> Decoded {
+    fn merge(
+        &mut self,
+        wire: WireType,
+        input: &mut impl Buf,
+        context: DecodeContext,
+    ) -> DecodeResult {
         T::merge_repeated(self, wire, input, context)
     }
 
@@ -204,7 +219,7 @@ macro_rules! encoded_as {
             wire: WireType,
             input: &mut impl Buf,
             within: DecodeContext,
-        ) -> Decoded {
+        ) -> DecodeResult {
             encoding::$module::merge(wire, self, input, within)
         }
     };

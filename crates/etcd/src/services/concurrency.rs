@@ -15,7 +15,7 @@ use quorate_api::versioned::{
 };
 use quorate_api::{Answer, Consistency, Error, OwnedCall};
 
-use super::{Response, answer, at, execute_with_space, send};
+use super::{ResponseInfo, answer, at, execute_with_space, send};
 use crate::call::Call;
 use crate::messages::{
     CampaignRequest, CampaignResponse, Done, LeaderKey, LeaderRequest, LeaderResponse, LockRequest,
@@ -107,7 +107,7 @@ async fn send_leader(
     revision: i64,
     leader: KeyValue,
 ) -> Result<(), Status> {
-    let about = Response { weight: leader.value.len(), is_of_write: false };
+    let about = ResponseInfo { weight: leader.value.len(), is_of_write: false };
     let header = Some(call.server.header(revision));
     send(call, wire, about, move || Ok(LeaderResponse { header, kv: Some(leader.into()) })).await
 }

@@ -89,14 +89,14 @@ struct Watchers<'a> {
     unannounced: usize,
     /// A response that waits until `unannounced` is 0, because clients match responses to requests
     /// by their order.
-    held: Option<Held>,
+    held: Option<PendingReply>,
     /// False once the client has closed its request stream. Its watchers continue.
     has_requests: bool,
     /// The number of steps since this stream last yielded.
     steps: usize,
 }
 
-enum Held {
+enum PendingReply {
     Refusal(String),
     Cancel(WatchId),
 }
@@ -144,9 +144,9 @@ impl Watchers<'_> {
         };
         let request: WatchRequest = self.call.format.decode(bytes)?;
         if let Some(create) = request.create_request {
-            self.held = self.create(create).err().map(Held::Refusal);
+            self.held = self.create(create).err().map(PendingReply::Refusal);
         } else if let Some(cancel) = request.cancel_request {
-            self.held = Some(Held::Cancel(cancel.watch_id));
+            self.held = Some(PendingReply::Cancel(cancel.watch_id));
         } else if request.progress_request.is_some() {
             self.stream.request_progress();
         }
@@ -186,14 +186,14 @@ impl Watchers<'_> {
         Ok(())
     }
 
-    fn release(&mut self, held: Held) -> Result<(), Status> {
+    fn release(&mut self, held: PendingReply) -> Result<(), Status> {
         let response = match held {
-            Held::Refusal(cancel_reason) => {
+            PendingReply::Refusal(cancel_reason) => {
                 WatchResponse { created: true, cancel_reason, ..self.cancelled(NO_WATCHER) }
             }
-            Held::Cancel(id) if self.stream.cancel(id) => self.cancelled(id),
+            PendingReply::Cancel(id) if self.stream.cancel(id) => self.cancelled(id),
             // etcd does not respond to the cancellation of an unknown watcher.
-            Held::Cancel(_) => return Ok(()),
+            PendingReply::Cancel(_) => return Ok(()),
         };
         self.call.send(self.wire, &response)
     }

@@ -19,13 +19,13 @@ pub(super) enum ReadError {
     Malformed,
 }
 
-pub(super) struct Link {
+pub(super) struct RespConnection {
     stream: DuplexStream,
     unsent: BytesMut,
     unread: BytesMut,
 }
 
-impl Link {
+impl RespConnection {
     pub(super) fn new(stream: DuplexStream) -> Self {
         Self { stream, unsent: BytesMut::new(), unread: BytesMut::new() }
     }

@@ -14,7 +14,7 @@ use hyper::body::{Frame, SizeHint};
 use quorate_api::buffers::{Account, Charge};
 use quorate_api::limits::OUTPUT_BYTES_MAX;
 
-use crate::charged::{self, WhenFull};
+use crate::charged::{self, OverflowPolicy};
 
 /// The size of a response chunk. A reply smaller than this is never rejected.
 const PIECE_BYTES: usize = 64 * 1024;
@@ -25,8 +25,8 @@ const NO_MEMORY: &str = "UNKNOWN the command was run, but this node has insuffic
 pub(super) struct Output<'a> {
     account: &'a Account,
     /// The policy for the current reply, and the policies for the remaining replies.
-    when_full: WhenFull,
-    policies: std::vec::IntoIter<WhenFull>,
+    overflow_policy: OverflowPolicy,
+    policies: std::vec::IntoIter<OverflowPolicy>,
     /// The total size of `pieces`.
     bytes: usize,
     pieces: VecDeque<Bytes>,
@@ -39,11 +39,11 @@ pub(super) struct Output<'a> {
 }
 
 impl<'a> Output<'a> {
-    pub(super) fn new(account: &'a Account, policies: Vec<WhenFull>) -> Self {
+    pub(super) fn new(account: &'a Account, policies: Vec<OverflowPolicy>) -> Self {
         let last = br#"{"replies":["#.to_vec();
         Self {
             account,
-            when_full: WhenFull::Send,
+            overflow_policy: OverflowPolicy::Send,
             policies: policies.into_iter(),
             bytes: 0,
             pieces: VecDeque::new(),
@@ -54,7 +54,7 @@ impl<'a> Output<'a> {
     }
 
     pub(super) fn begin_reply(&mut self) {
-        self.when_full = self.policies.next().unwrap_or(WhenFull::Send);
+        self.overflow_policy = self.policies.next().unwrap_or(OverflowPolicy::Send);
         if self.reply_at.is_some() {
             self.last.push(b',');
         }
@@ -92,7 +92,8 @@ impl<'a> Output<'a> {
 
     fn fits(&self, more: usize) -> bool {
         self.bytes + more <= OUTPUT_BYTES_MAX
-            && (self.when_full == WhenFull::Send || self.account.check_reply(more).is_ok())
+            && (self.overflow_policy == OverflowPolicy::Send
+                || self.account.check_reply(more).is_ok())
     }
 
     fn end_piece(&mut self) {
@@ -135,13 +136,13 @@ impl<'a> Output<'a> {
     pub(super) fn finish(mut self) -> Body {
         self.last.extend_from_slice(b"]}");
         self.end_piece();
-        Body::new(Pieces(self.pieces))
+        Body::new(ChunkedBody(self.pieces))
     }
 }
 
-struct Pieces(VecDeque<Bytes>);
+struct ChunkedBody(VecDeque<Bytes>);
 
-impl HttpBody for Pieces {
+impl HttpBody for ChunkedBody {
     type Data = Bytes;
     type Error = Infallible;
 

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use quorate_api::Error;
 
-use super::link::{Link, ReadError};
+use super::link::{ReadError, RespConnection};
 use crate::client::Client;
 use crate::error::Problem;
 use crate::peer::Peer;
@@ -18,7 +18,7 @@ pub(crate) async fn read_text(
     peer: Arc<Peer>,
     command: &[&str],
 ) -> Result<String, Problem> {
-    let mut link = Link::new(client.connect(peer)?);
+    let mut link = RespConnection::new(client.connect(peer)?);
     link.send(command);
     let (kind, line) = link.line().await.map_err(unanswered)?;
     let line = String::from_utf8_lossy(&line);

@@ -4,7 +4,7 @@
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use quorate_env::tasks::yield_now;
 
-use super::link::{Link, ReadError};
+use super::link::{ReadError, RespConnection};
 use super::output::Output;
 
 /// The largest integer that a JavaScript number represents exactly.
@@ -22,7 +22,10 @@ struct OpenContainer {
 }
 
 /// Reads one reply and writes it.
-pub(super) async fn reply(link: &mut Link, output: &mut Output<'_>) -> Result<(), ReadError> {
+pub(super) async fn reply(
+    link: &mut RespConnection,
+    output: &mut Output<'_>,
+) -> Result<(), ReadError> {
     let mut open = Vec::new();
     loop {
         let (kind, line) = link.line().await?;
@@ -67,7 +70,7 @@ pub(super) async fn reply(link: &mut Link, output: &mut Output<'_>) -> Result<()
 /// Translates a string of `length` bytes, omitting the first `skipped`. The string is buffered
 /// whole, because whether it is UTF-8 is known only after its last byte.
 async fn string(
-    link: &mut Link,
+    link: &mut RespConnection,
     length: usize,
     skipped: usize,
     output: &mut Output<'_>,

@@ -21,13 +21,13 @@ use tokio::io::AsyncWrite as _;
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 const FIRST_BYTE: &[u8] = b"H";
 
-pub(super) struct Departure {
+pub(super) struct DisconnectCheck {
     clock: Option<Arc<dyn Clock>>,
     next_check: Option<Sleep>,
     has_sent_first_byte: bool,
 }
 
-impl Departure {
+impl DisconnectCheck {
     /// Creates a detector, which does nothing without a clock.
     pub(super) fn new(clock: Option<Arc<dyn Clock>>) -> Self {
         Self { clock, next_check: None, has_sent_first_byte: false }

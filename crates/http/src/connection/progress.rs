@@ -14,7 +14,7 @@ use quorate_api::limits;
 use quorate_env::Stream;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-use super::departure::Departure;
+use super::departure::DisconnectCheck;
 use crate::peer::Peer;
 
 /// The activity counters of a connection. They are atomic because they are shared with handlers,
@@ -29,7 +29,7 @@ pub(super) struct Progress {
     refused_body: AtomicBool,
     lingers: AtomicBool,
     unread: AtomicBool,
-    /// The client, which tracks [`OpenEnded`](crate::peer::OpenEnded) responses.
+    /// The client, which tracks [`LongPollGuard`](crate::peer::LongPollGuard) responses.
     peer: Arc<Peer>,
 }
 
@@ -125,16 +125,16 @@ pub(super) struct WatchedStream {
     discarded: usize,
     /// A byte that was read to see whether the client is still there.
     ahead: Option<u8>,
-    departure: Departure,
+    disconnect_check: DisconnectCheck,
 }
 
 impl WatchedStream {
     pub(super) fn new(
         stream: Box<dyn Stream>,
         progress: Arc<Progress>,
-        departure: Departure,
+        disconnect_check: DisconnectCheck,
     ) -> Self {
-        Self { stream, progress, shut: false, discarded: 0, ahead: None, departure }
+        Self { stream, progress, shut: false, discarded: 0, ahead: None, disconnect_check }
     }
 
     /// Fails if the client has closed its sending side. hyper does not read while it responds,
@@ -206,7 +206,7 @@ impl AsyncWrite for WatchedStream {
         cx: &mut Context<'_>,
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
-        if let Some(sent) = self.departure.take_sent() {
+        if let Some(sent) = self.disconnect_check.take_sent() {
             return self.count(Poll::Ready(Ok(sent)));
         }
         let written = Pin::new(&mut self.stream).poll_write(cx, bytes);
@@ -218,7 +218,7 @@ impl AsyncWrite for WatchedStream {
         cx: &mut Context<'_>,
         slices: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        if let Some(sent) = self.departure.take_sent() {
+        if let Some(sent) = self.disconnect_check.take_sent() {
             return self.count(Poll::Ready(Ok(sent)));
         }
         let written = Pin::new(&mut self.stream).poll_write_vectored(cx, slices);
@@ -234,8 +234,8 @@ impl AsyncWrite for WatchedStream {
         if self.progress.peer.is_open_ended() {
             self.check_client(cx)?;
         } else if self.progress.look().owes_answer && self.check_client(cx).is_err() {
-            let Self { departure, stream, .. } = &mut *self;
-            let _pending = departure.poll(cx, stream)?;
+            let Self { disconnect_check, stream, .. } = &mut *self;
+            let _pending = disconnect_check.poll(cx, stream)?;
         }
         Pin::new(&mut self.stream).poll_flush(cx)
     }

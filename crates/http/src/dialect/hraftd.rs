@@ -13,7 +13,7 @@ use quorate_api::status::MemberStatus;
 use quorate_api::{AdminReply, AdminRequest, OwnedCall, QuorumCheck};
 use serde::{Deserialize, Serialize};
 
-use crate::body::HeldBody;
+use crate::body::ChargedBody;
 use crate::client::{Client, RequestClient, command};
 use crate::error::{Problem, ProblemKind};
 use crate::{answer, idempotency, json, member, path, query};
@@ -44,7 +44,7 @@ async fn set(RequestClient(client): RequestClient, request: Request) -> Result<R
 }
 
 /// Builds an MSET from the pairs in the body, or returns `None` if there are no pairs.
-fn mset(held: &HeldBody) -> Result<Option<OwnedCall>, Problem> {
+fn mset(held: &ChargedBody) -> Result<Option<OwnedCall>, Problem> {
     let json::Pairs(pairs) = json::parse(held, PAIRS)?;
     for (key, value) in &pairs {
         json::check_pair(key, value)?;

@@ -12,7 +12,7 @@ use axum::response::Response;
 use axum::routing::{get, post};
 use serde::{Deserialize, Serialize};
 
-use crate::body::HeldBody;
+use crate::body::ChargedBody;
 use crate::client::{Client, RequestClient, command};
 use crate::error::Problem;
 use crate::{answer, idempotency, json, member, path, query};
@@ -40,7 +40,7 @@ async fn set(RequestClient(client): RequestClient, request: Request) -> Result<R
     let (head, body) = request.into_parts();
     query::none(&head.uri)?;
     let idempotency = idempotency::of(&head.headers)?;
-    let decode = |held: &HeldBody| {
+    let decode = |held: &ChargedBody| {
         let Pair { key, val } = json::parse(held, PAIR)?;
         json::check_pair(&key, &val)?;
         command(["SET", &key, &val])

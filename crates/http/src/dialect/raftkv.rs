@@ -11,8 +11,8 @@ use axum::response::Response;
 use axum::routing::{get, post};
 use serde::{Deserialize, Serialize};
 
-use crate::body::HeldBody;
-use crate::charged::WhenFull;
+use crate::body::ChargedBody;
+use crate::charged::OverflowPolicy;
 use crate::client::{Client, RequestClient, command};
 use crate::error::Problem;
 use crate::{answer, idempotency, json, member, path, query};
@@ -40,10 +40,10 @@ async fn set(RequestClient(client): RequestClient, request: Request) -> Result<R
     let key = path::segment_then_slash(&head.uri, "/keys/")?;
     let idempotency = idempotency::of(&head.headers)?;
     let charge = client.account().charge(0);
-    let decode = move |held: &HeldBody| {
+    let decode = move |held: &ChargedBody| {
         let pair: Value = json::parse(held, VALUE)?;
         json::check_value(&pair.value)?;
-        let answer = answer::json_charged(charge, WhenFull::Send, &pair)?;
+        let answer = answer::json_charged(charge, OverflowPolicy::Send, &pair)?;
         Ok((command([b"SET", key.as_slice(), pair.value.as_bytes()])?, answer))
     };
     let ((call, answer), _held) = json::read_large(&client, body, decode).await?;

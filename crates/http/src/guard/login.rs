@@ -24,7 +24,7 @@ pub(super) struct Login {
     audit: Audit,
 }
 
-enum Given {
+enum Credentials {
     Nothing,
     Basic { user: Vec<u8>, password: Vec<u8> },
     Bearer(Vec<u8>),
@@ -60,14 +60,14 @@ impl Login {
     /// # Errors
     /// The credentials are missing or invalid.
     pub(super) fn check(&self, headers: &HeaderMap, peer: &Peer) -> Result<Caller, Problem> {
-        let given = headers.get(header::AUTHORIZATION).map_or(Given::Nothing, given);
+        let given = headers.get(header::AUTHORIZATION).map_or(Credentials::Nothing, given);
         let users = self.users();
         let found = match &given {
-            Given::Nothing => self.logins.unasked(&users, &peer.certified_names),
-            Given::Basic { user, password } => {
+            Credentials::Nothing => self.logins.unasked(&users, &peer.certified_names),
+            Credentials::Basic { user, password } => {
                 self.logins.named(&users, self.logins.meant(&users, user, password), password)
             }
-            Given::Bearer(password) => self.logins.bearer(&users, password),
+            Credentials::Bearer(password) => self.logins.bearer(&users, password),
         };
         found.ok_or_else(|| {
             let detail = "This node requires a valid user name and password. Send them with HTTP \
@@ -79,42 +79,42 @@ impl Login {
 
     /// Records in the audit log that [`Login::check`] has rejected a request.
     pub(super) fn note_failure(&self, headers: &HeaderMap, peer: &Peer) {
-        let given = headers.get(header::AUTHORIZATION).map_or(Given::Nothing, given);
+        let given = headers.get(header::AUTHORIZATION).map_or(Credentials::Nothing, given);
         let users = self.users();
         let names = &peer.certified_names;
         let (record, user) = match (&given, users.certified(names)) {
-            (Given::Basic { user, .. }, _) => {
+            (Credentials::Basic { user, .. }, _) => {
                 (Record::new(Category::Login, "password"), users.existing_name(user))
             }
-            (Given::Bearer(_), _) => (Record::new(Category::Login, "bearer"), None),
-            (Given::Nothing, Err(why)) if !names.is_empty() => {
+            (Credentials::Bearer(_), _) => (Record::new(Category::Login, "bearer"), None),
+            (Credentials::Nothing, Err(why)) if !names.is_empty() => {
                 (Record::of_certificate(names, why), None)
             }
             // Many clients send credentials only after a challenge, so this is not audited.
-            (Given::Nothing, _) => return,
+            (Credentials::Nothing, _) => return,
         };
         self.audit.note(Outcome::Failed, || record.by(peer.actor(user)));
     }
 }
 
 /// Parses an `Authorization` header. An unsupported or malformed value counts as absent.
-fn given(value: &HeaderValue) -> Given {
+fn given(value: &HeaderValue) -> Credentials {
     let parts = value.to_str().ok().and_then(|text| text.split_once(' '));
-    let Some((scheme, rest)) = parts else { return Given::Nothing };
+    let Some((scheme, rest)) = parts else { return Credentials::Nothing };
     let rest = rest.trim();
     if scheme.eq_ignore_ascii_case("bearer") {
-        return Given::Bearer(rest.as_bytes().to_vec());
+        return Credentials::Bearer(rest.as_bytes().to_vec());
     }
     // Some clients leave the padding out.
     let decoded = BASE64_STANDARD_NO_PAD.decode(rest.trim_end_matches('=')).ok();
     let decoded = decoded.filter(|_| scheme.eq_ignore_ascii_case("basic"));
-    let Some(decoded) = decoded else { return Given::Nothing };
+    let Some(decoded) = decoded else { return Credentials::Nothing };
     match decoded.iter().position(|byte| *byte == b':') {
-        Some(colon) => Given::Basic {
+        Some(colon) => Credentials::Basic {
             user: decoded.get(..colon).unwrap_or_default().to_vec(),
             password: decoded.get(colon + 1..).unwrap_or_default().to_vec(),
         },
-        None => Given::Nothing,
+        None => Credentials::Nothing,
     }
 }
 
@@ -126,10 +126,13 @@ mod tests {
     fn a_password_may_contain_colons() {
         // default:a:b
         let value = HeaderValue::from_static("basic ZGVmYXVsdDphOmI=");
-        let Given::Basic { user, password } = given(&value) else { panic!() };
+        let Credentials::Basic { user, password } = given(&value) else { panic!() };
         assert_eq!((user.as_slice(), password.as_slice()), (&b"default"[..], &b"a:b"[..]));
         for wrong in ["Digest ZGVmYXVsdDphOmI=", "Basic", "Basic !!!", "Basic ZGVm"] {
-            assert!(matches!(given(&HeaderValue::from_static(wrong)), Given::Nothing), "{wrong}");
+            assert!(
+                matches!(given(&HeaderValue::from_static(wrong)), Credentials::Nothing),
+                "{wrong}"
+            );
         }
     }
 }

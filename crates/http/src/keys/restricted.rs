@@ -6,7 +6,7 @@
 use bytes::Bytes;
 use quorate_api::acl::ReadableKeys;
 
-use super::{LIMIT_DEFAULT, Listing, Page};
+use super::{LIMIT_DEFAULT, ListOptions, Page};
 use crate::binary::Binary;
 use crate::client::Client;
 use crate::error::Problem;
@@ -14,12 +14,12 @@ use crate::error::Problem;
 /// Returns the page of `listing` that follows `after`, as if only the `readable` keys existed.
 pub(super) async fn page(
     client: &Client,
-    listing: Listing<'_>,
+    listing: ListOptions<'_>,
     after: Option<&[u8]>,
     readable: &ReadableKeys,
 ) -> Result<Page, Problem> {
     let ranges = readable.prefixes_under(listing.prefix);
-    let source = Listing { limit: listing.limit.max(LIMIT_DEFAULT), ..listing };
+    let source = ListOptions { limit: listing.limit.max(LIMIT_DEFAULT), ..listing };
     let mut after = after.map(Bytes::copy_from_slice);
     let mut page = Page::default();
     while let Some(range) = ranges.iter().find(|range| !is_passed(range, after.as_deref())) {
@@ -31,7 +31,7 @@ pub(super) async fn page(
         let is_cut_short = found.len() < source.limit;
         page.keys.extend(found.keys.into_iter().filter(|it| readable.contains(&it.key.0)));
         for prefix in found.prefixes {
-            if has_key(client, Listing { prefix: &prefix.0, ..source }, readable).await? {
+            if has_key(client, ListOptions { prefix: &prefix.0, ..source }, readable).await? {
                 page.prefixes.push(prefix);
             }
         }
@@ -52,14 +52,14 @@ pub(super) async fn page(
 /// Returns true if `listing` contains a readable key. Its prefix is that of a listed key.
 async fn has_key(
     client: &Client,
-    listing: Listing<'_>,
+    listing: ListOptions<'_>,
     readable: &ReadableKeys,
 ) -> Result<bool, Problem> {
     if readable.contains_all_under(listing.prefix) {
         return Ok(true);
     }
     for range in readable.prefixes_under(listing.prefix) {
-        let flat = Listing { prefix: &range, separator: b"", ..listing };
+        let flat = ListOptions { prefix: &range, separator: b"", ..listing };
         let mut after = None;
         loop {
             let found = flat.page(client, after.as_deref()).await?;

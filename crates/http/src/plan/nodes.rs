@@ -42,13 +42,13 @@ enum Message {
 }
 
 /// A recorder that is attached to this node's traffic.
-struct Attached {
+struct ActiveRecorder {
     recorder: Recorder,
     /// Dropping this guard ends the task that would remove an abandoned recorder.
     _expiry_guard: oneshot::Receiver<()>,
 }
 
-impl Observer for Attached {
+impl Observer for ActiveRecorder {
     fn observe(&mut self, request: ObservedAccess<'_>) {
         self.recorder.observe(request);
     }
@@ -101,7 +101,7 @@ fn execute(client: &Client, message: &Message) -> Result<Summary, Problem> {
                 .ok_or_else(|| Problem::bad("The namespaces of the watch are invalid."))?;
             let (mut attached, guard) = oneshot::channel();
             let recorder = layouts.into_recorder(visibility);
-            if !client.tap.attach(id, Attached { recorder, _expiry_guard: guard }) {
+            if !client.tap.attach(id, ActiveRecorder { recorder, _expiry_guard: guard }) {
                 let detail = format!(
                     "The node already runs {OBSERVERS_MAX} watches. Retry when one has ended."
                 );
@@ -111,11 +111,11 @@ fn execute(client: &Client, message: &Message) -> Result<Summary, Problem> {
             let expiry = env.clock.sleep(duration.min(WATCH_MAX) + GRACE);
             env.tasks.spawn(Box::pin(async move {
                 sleep_while_open(expiry, &mut attached).await;
-                drop(tap.detach::<Attached>(id));
+                drop(tap.detach::<ActiveRecorder>(id));
             }));
             Ok(Summary::default())
         }
-        Message::Finish { id } => match client.tap.detach::<Attached>(id) {
+        Message::Finish { id } => match client.tap.detach::<ActiveRecorder>(id) {
             Some(attached) => {
                 let mut summary = attached.recorder.summary;
                 summary.cores = env_of(client)?.tasks.usage().map(|usage| usage.cores);

@@ -60,19 +60,19 @@ const READ_BYTES: usize = 16 * 1024;
 const HEADERS: [&str; 3] = ["authorization", "content-type", "idempotency-key"];
 
 /// A request for a connection: the member's name, and the channel for the connection or the error.
-type Dial = (String, oneshot::Sender<Result<Box<dyn Stream>, String>>);
+type DialRequest = (String, oneshot::Sender<Result<Box<dyn Stream>, String>>);
 
 /// Requests connections to other members, and limits the number of forwarded requests.
 #[derive(Debug)]
 pub(crate) struct Relays {
-    dials: mpsc::Sender<Dial>,
+    dials: mpsc::Sender<DialRequest>,
     places: Semaphore,
 }
 
 impl Server {
     /// Returns a receiver of the requests for connections to other members. Only the first call's
     /// receiver works.
-    pub fn dials(&self) -> mpsc::Receiver<Dial> {
+    pub fn dials(&self) -> mpsc::Receiver<DialRequest> {
         let (dials, wanted) = mpsc::channel(REQUESTS_MAX);
         let places = Semaphore::new(REQUESTS_MAX);
         self.client.outlets.relays.get_or_init(|| Relays { dials, places });

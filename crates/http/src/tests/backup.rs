@@ -3,11 +3,11 @@
 use bytes::Bytes;
 use quorate_api::{Consistency, Error};
 
-use super::world::World;
+use super::world::Fixture;
 
 #[test]
 fn the_pieces_of_a_backup_are_one_body() {
-    let mut world = World::new();
+    let mut world = Fixture::new();
     world.node.backup = vec![Ok(Bytes::from_static(b"QUOR")), Ok(Bytes::from_static(b"BKUP"))];
     let got = world.get("GET /v1/backup?consistency=stale");
     assert_eq!((got.status, got.body.as_slice()), (200, b"QUORBKUP".as_slice()));
@@ -21,7 +21,7 @@ fn the_pieces_of_a_backup_are_one_body() {
 
 #[test]
 fn a_backup_that_can_not_begin_is_a_problem() {
-    let mut world = World::new();
+    let mut world = Fixture::new();
     world.node.failure = Some(Error::not_applied("no leader"));
     world.get("GET /v1/backup").problem(503, "not-applied");
     world.get("GET /v1/backup?consistency=odd").problem(400, "bad-request");

@@ -7,18 +7,18 @@ use quorate_api::handle::Request;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::limits::{ManualClock, pass};
-use super::node::Node;
-use super::world::{Answer, World, run, yields};
+use super::node::FakeNode;
+use super::world::{Fixture, TestResponse, run, yields};
 use crate::Options;
 
 const POOL_BYTES: usize = 200_000;
 
-fn small_world() -> (World, Pool, ManualClock) {
+fn small_world() -> (Fixture, Pool, ManualClock) {
     let (pool, hands) = (Pool::with_limit(POOL_BYTES), ManualClock::default());
     let options =
         Options { buffers: pool.clone(), clock: Some(Arc::new(hands.clone())), ..Options::new("") };
-    let node = Node::new().with(b"large", &vec![0; POOL_BYTES]).with(b"small", b"v");
-    (World::with(node, options), pool, hands)
+    let node = FakeNode::new().with(b"large", &vec![0; POOL_BYTES]).with(b"small", b"v");
+    (Fixture::with(node, options), pool, hands)
 }
 
 /// Takes the whole pool and its overdraft.
@@ -52,7 +52,7 @@ fn a_body_waits_for_memory_without_a_timeout_while_small_requests_pass() {
         stream.shutdown().await.unwrap();
         stream.read_to_end(&mut response).await.unwrap();
     });
-    assert_eq!((Answer::all(&response, false)[0].status, pool.used()), (204, 0));
+    assert_eq!((TestResponse::all(&response, false)[0].status, pool.used()), (204, 0));
 }
 
 #[test]
@@ -108,7 +108,7 @@ fn a_half_closed_client_gets_its_whole_response_however_late() {
         Options { pipes: Some(pipes), clock: Some(Arc::new(hands.clone())), ..Options::new("") };
     let request = b"POST /v1/commands HTTP/1.1\r\nHost: localhost\r\nContent-Length: 23\r\n\r\n\
                     {\"commands\":[[\"PING\"]]}";
-    World::with(Node::new(), options).talk(async |mut stream| {
+    Fixture::with(FakeNode::new(), options).talk(async |mut stream| {
         stream.write_all(request).await.unwrap();
         stream.shutdown().await.unwrap();
         pass(&hands, 100).await;
@@ -117,5 +117,5 @@ fn a_half_closed_client_gets_its_whole_response_however_late() {
         stream.read_to_end(&mut response).await.unwrap();
     });
     assert!(response.starts_with(b"HTTP/1.1 200 OK\r\n"));
-    assert_eq!(Answer::all(&response, false)[0].text(), r#"{"replies":[1]}"#);
+    assert_eq!(TestResponse::all(&response, false)[0].text(), r#"{"replies":[1]}"#);
 }

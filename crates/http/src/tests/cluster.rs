@@ -3,11 +3,11 @@
 use quorate_api::status::Wish;
 use quorate_api::{AdminRequest, Error, Event, EventKind, EventPlace, Place, QuorumCheck};
 
-use super::world::World;
+use super::world::Fixture;
 
 #[test]
 fn the_cluster_is_shown_as_the_leader_sees_it() {
-    let mut world = World::new();
+    let mut world = Fixture::new();
     let view = world.get("GET /v1/cluster").json();
     assert_eq!(view["leader"]["id"], "node1");
     assert_eq!(view["members"][2]["voter"], false);
@@ -20,7 +20,7 @@ fn the_cluster_is_shown_as_the_leader_sees_it() {
 
 #[test]
 fn fields_that_the_leader_did_not_send_are_null() {
-    let mut world = World::new();
+    let mut world = Fixture::new();
     // A follower's status has the leader's view of the cluster, but not the leader's own
     // statistics.
     let status = &mut world.node.status;
@@ -34,7 +34,7 @@ fn fields_that_the_leader_did_not_send_are_null() {
 
 #[test]
 fn a_member_change_that_was_not_applied_has_retry_after() {
-    let mut world = World::new();
+    let mut world = Fixture::new();
     world.node.failure = Some(Error::not_applied("no leader is known"));
     let answer = world.post("POST /v1/cluster/members", r#"{"addr":"10.0.0.4:7000"}"#);
     answer.problem(503, "not-applied");
@@ -43,7 +43,7 @@ fn a_member_change_that_was_not_applied_has_retry_after() {
 
 #[test]
 fn a_node_shows_itself_without_a_quorum() {
-    let mut world = World::new();
+    let mut world = Fixture::new();
     world.node.failure = Some(Error::not_applied("no leader is known"));
     world.node.status.leader = 0;
     world.get("GET /v1/cluster").problem(503, "not-applied");
@@ -57,7 +57,7 @@ fn a_node_shows_itself_without_a_quorum() {
 
 #[test]
 fn join_leave_and_transfer_requests_reach_the_node() {
-    let mut world = World::new();
+    let mut world = Fixture::new();
     let body = r#"{"addr":"10.0.0.4:7000","id":"node4"}"#;
     assert_eq!(world.post("POST /v1/cluster/members", body).exact(), (204, ""));
     assert_eq!(world.get("DELETE /v1/cluster/members/node%204").exact(), (204, ""));
@@ -83,8 +83,8 @@ fn join_leave_and_transfer_requests_reach_the_node() {
 
 #[test]
 fn promote_demote_and_replace_requests_reach_the_node() {
-    let mut world = World::new();
-    let post = |world: &mut World, path: &str, body: &str| {
+    let mut world = Fixture::new();
+    let post = |world: &mut Fixture, path: &str, body: &str| {
         let line = format!("POST /v1/cluster/members{path}");
         assert_eq!(world.post(&line, body).exact(), (204, ""), "{path}");
     };
@@ -108,7 +108,7 @@ fn promote_demote_and_replace_requests_reach_the_node() {
 
 #[test]
 fn members_are_listed_with_their_requested_role() {
-    let mut world = World::new();
+    let mut world = Fixture::new();
     let member = &mut world.node.status.members[2];
     (member.wish, member.silent_ms) = (Wish::Replaces(2), 12_000);
     let view = world.get("GET /v1/cluster/members").json();
@@ -123,7 +123,7 @@ fn members_are_listed_with_their_requested_role() {
 
 #[test]
 fn an_event_stream_resumes_after_the_last_event() {
-    let mut world = World::new();
+    let mut world = Fixture::new();
     world.node.failure = Some(Error::not_applied("down"));
     world.get("GET /v1/events").problem(503, "not-applied");
     world.get("GET /v1/events?after=x").problem(400, "bad-request");
@@ -144,7 +144,7 @@ fn an_event_stream_resumes_after_the_last_event() {
 
 #[test]
 fn an_event_is_not_lost_while_a_client_connects() {
-    let mut world = World::new();
+    let mut world = Fixture::new();
     let (kind, member) = (EventKind::MemberAdded, "n4".to_owned());
     let text = "n4 has come in".to_owned();
     world.node.events =
@@ -160,7 +160,7 @@ fn an_event_is_not_lost_while_a_client_connects() {
 
 #[test]
 fn an_unknown_outcome_of_a_member_change_points_to_the_member_list() {
-    let mut world = World::new();
+    let mut world = Fixture::new();
     world.node.failure = Some(Error::unknown("no majority confirmed the change in time"));
     let problem = world.get("DELETE /v1/cluster/members/node2").problem(503, "unknown");
     let detail = problem["detail"].as_str().unwrap();
@@ -170,7 +170,7 @@ fn an_unknown_outcome_of_a_member_change_points_to_the_member_list() {
 
 #[test]
 fn a_refusal_is_a_conflict() {
-    let mut world = World::new();
+    let mut world = Fixture::new();
     world.node.refusal = Some("the quorum would be lost");
     let problem = world.get("DELETE /v1/cluster/members/node2").problem(409, "refused");
     assert!(problem["detail"].as_str().unwrap().contains("the quorum would be lost"));
@@ -179,7 +179,7 @@ fn a_refusal_is_a_conflict() {
 
 #[test]
 fn a_policy_is_set_as_it_is_shown_and_a_wrong_one_changes_nothing() {
-    let mut world = World::new();
+    let mut world = Fixture::new();
     assert_eq!(world.get("GET /v1/cluster/policy").json(), serde_json::Value::Null);
     let policy = quorate_api::MemberPolicy { vote_in: vec!["a".to_owned()], ..Default::default() };
     world.node.status.policy = Some(policy.clone());
@@ -198,7 +198,7 @@ fn a_policy_is_set_as_it_is_shown_and_a_wrong_one_changes_nothing() {
 fn only_valid_shard_operations_reach_the_node() {
     use quorate_api::growth::Order;
 
-    let mut world = World::new();
+    let mut world = Fixture::new();
     for (path, body, is_right) in [
         ("grow", r#"{"shards":0}"#, false),
         ("grow", r#"{"shards":129}"#, false),
@@ -228,7 +228,7 @@ fn only_valid_shard_operations_reach_the_node() {
 fn only_valid_changes_of_quotas_reach_the_node() {
     use quorate_api::growth::Order;
 
-    let mut world = World::new();
+    let mut world = Fixture::new();
     for (path, body, status) in [
         ("set", r#"{"prefixes":[{"database":3}]}"#, 400),
         ("set", r#"{"prefixes":[{"database":3}],"quota_bytes":200}"#, 400),

@@ -6,15 +6,15 @@ use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::mpsc;
 
-use super::node::Node;
-use super::world::{Answer, World};
+use super::node::FakeNode;
+use super::world::{Fixture, TestResponse};
 use crate::Options;
 
 /// The memory that is available for responses.
 const LIMIT_BYTES: usize = 300_000;
 
 /// Returns the response to `body`, if the Redis connection sends `replies` and then closes.
-fn answer(body: &Value, replies: &str) -> Answer {
+fn answer(body: &Value, replies: &str) -> TestResponse {
     let (pipes, mut opened) = mpsc::channel(1);
     let buffers = Pool::with_limit(1000);
     let _others = buffers.account().charge(buffers.ceiling() - LIMIT_BYTES);
@@ -22,7 +22,7 @@ fn answer(body: &Value, replies: &str) -> Answer {
     let (body, mut bytes) = (body.to_string(), Vec::new());
     let head = "POST /v1/commands HTTP/1.1\r\nHost: localhost\r\nConnection: close";
     let request = format!("{head}\r\nContent-Length: {}\r\n\r\n{body}", body.len());
-    World::with(Node::new(), options).talk(async |mut stream| {
+    Fixture::with(FakeNode::new(), options).talk(async |mut stream| {
         stream.write_all(request.as_bytes()).await.unwrap();
         let mut pipe = opened.recv().await.unwrap();
         // The Redis front-end waits for memory, too.
@@ -31,7 +31,7 @@ fn answer(body: &Value, replies: &str) -> Answer {
         drop(pipe);
         stream.read_to_end(&mut bytes).await.unwrap();
     });
-    Answer::all(&bytes, false).pop().unwrap()
+    TestResponse::all(&bytes, false).pop().unwrap()
 }
 
 fn is_unknown(reply: &Value) -> bool {

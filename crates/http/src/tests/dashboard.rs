@@ -6,14 +6,14 @@ use std::path::Path;
 use quorate_api::Kind;
 use quorate_cluster::content::Content;
 
-use super::world::World;
+use super::world::Fixture;
 
 const CHROMIUM: &str = "Accept: text/html,application/xhtml+xml,application/xml;q=0.9,*/*;q=0.8";
 const JAVA: &str = "Accept: text/html, image/gif, image/jpeg, */*; q=0.2";
 
 #[test]
 fn a_browser_gets_the_page_and_programs_get_json() {
-    let mut world = World::new();
+    let mut world = Fixture::new();
     let page = world.send("GET /", &[CHROMIUM], b"");
     assert_eq!(page.header("content-type"), Some("text/html; charset=utf-8"));
     assert_eq!(page.header("vary"), Some("accept"));
@@ -28,7 +28,7 @@ fn a_browser_gets_the_page_and_programs_get_json() {
 
 #[test]
 fn a_browser_gets_a_value_as_binary_only_if_it_sends_sec_fetch_site() {
-    let mut world = World::new();
+    let mut world = Fixture::new();
     world.send("PUT /v1/kv/k", &[], b"v");
     for (headers, kind) in [
         (&[CHROMIUM][..], "text/plain; charset=utf-8"),
@@ -42,7 +42,7 @@ fn a_browser_gets_a_value_as_binary_only_if_it_sends_sec_fetch_site() {
 #[test]
 #[expect(clippy::disallowed_methods, reason = "it compares the binary with the source")]
 fn every_file_of_the_page_is_served() {
-    let mut world = World::new();
+    let mut world = Fixture::new();
     let web = Path::new(env!("CARGO_MANIFEST_DIR")).join("web");
     let mut paths = vec![web.clone()];
     while let Some(path) = paths.pop() {
@@ -86,7 +86,7 @@ fn script_that_shows(content: Content) -> Option<(&'static str, &'static str)> {
 
 #[test]
 fn the_dashboard_shows_each_kind_of_content_or_reports_it_as_omitted() {
-    let mut world = World::new();
+    let mut world = Fixture::new();
     let mut script_contains = |script: &str, text: &str| {
         String::from_utf8_lossy(&world.get(&format!("GET /dashboard/{script}")).body).contains(text)
     };
@@ -104,7 +104,7 @@ fn the_dashboard_shows_each_kind_of_content_or_reports_it_as_omitted() {
 
 #[test]
 fn a_huffleraft_store_may_be_called_dashboard() {
-    let mut world = World::new();
+    let mut world = Fixture::new();
     assert_eq!(world.post("POST /dashboard/key", r#"{"key":"app.js","val":"v"}"#).status, 200);
     assert_eq!(world.get("GET /dashboard/key/app.js").json()["val"], "v");
 }

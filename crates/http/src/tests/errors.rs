@@ -2,12 +2,12 @@
 
 use quorate_api::{Error, ErrorCode, Reply};
 
-use super::node::Node;
-use super::world::{Answer, World};
+use super::node::FakeNode;
+use super::world::{Fixture, TestResponse};
 use crate::Options;
 
-fn failing(failure: Error) -> Answer {
-    let mut world = World::new();
+fn failing(failure: Error) -> TestResponse {
+    let mut world = Fixture::new();
     world.node.failure = Some(failure);
     world.send("PUT /v1/kv/k", &[], b"v")
 }
@@ -44,7 +44,7 @@ fn overloaded_and_stopped_changed_nothing() {
 
 #[test]
 fn a_write_has_an_unknown_outcome_if_the_node_dies() {
-    let mut world = World::new();
+    let mut world = Fixture::new();
     world.node.dies = true;
     let answer = world.send("PUT /v1/kv/k", &[], b"v");
     assert_eq!(answer.problem(503, "unknown")["outcome"], "unknown");
@@ -52,7 +52,7 @@ fn a_write_has_an_unknown_outcome_if_the_node_dies() {
 
 #[test]
 fn failures_look_the_same_in_every_dialect() {
-    let mut world = World::new();
+    let mut world = Fixture::new();
     world.node.failure = Some(Error::not_applied("no leader is known"));
     world.get("GET /key/a").problem(503, "not-applied");
     world.post("POST /key", r#"{"a":"b"}"#).problem(503, "not-applied");
@@ -73,7 +73,7 @@ fn error_replies_are_results_with_codes_of_their_own() {
         (ErrorCode::WrongPass, 401, "unauthorized"),
         (ErrorCode::NoProto, 400, "bad-request"),
     ] {
-        let mut world = World::new();
+        let mut world = Fixture::new();
         world.node.reply = Some(Reply::error(code, "said the node"));
         world.send("PUT /v1/kv/k", &[], b"v").problem(status, name);
         world.get("GET /key/k").problem(status, name);
@@ -82,7 +82,7 @@ fn error_replies_are_results_with_codes_of_their_own() {
 
 #[test]
 fn a_detail_has_no_doubled_full_stop() {
-    let mut world = World::new();
+    let mut world = Fixture::new();
     let text = "command not allowed when used memory > 'maxmemory'.";
     world.node.reply = Some(Reply::error(ErrorCode::Oom, text));
     let problem = world.send("PUT /v1/kv/k", &[], b"v").problem(507, "out-of-memory");
@@ -94,7 +94,7 @@ fn a_detail_has_no_doubled_full_stop() {
 fn an_unexpected_node_reply_is_an_internal_error() {
     for reply in [Reply::Ok, Reply::Array(vec![]), Reply::Array(vec![Reply::Int(2), Reply::Int(1)])]
     {
-        let mut world = World::with(Node::new(), Options::new(""));
+        let mut world = Fixture::with(FakeNode::new(), Options::new(""));
         world.node.reply = Some(reply);
         world.get("GET /v1/kv/k").problem(500, "internal");
         world.send("PUT /v1/kv/k", &[], b"v").problem(500, "internal");

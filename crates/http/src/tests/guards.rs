@@ -4,13 +4,14 @@ use std::sync::Arc;
 
 use quorate_env::net::Certificate;
 
-use super::node::Node;
-use super::world::{Answer, World};
+use super::node::FakeNode;
+use super::world::{Fixture, TestResponse};
 use crate::Options;
 
 fn to(host: &str, options: Options) -> u16 {
     let request = format!("GET /key/a HTTP/1.1\r\n{host}\r\n");
-    let answers = Answer::all(&World::with(Node::new(), options).raw(request.as_bytes()), false);
+    let answers =
+        TestResponse::all(&Fixture::with(FakeNode::new(), options).raw(request.as_bytes()), false);
     answers[0].status
 }
 
@@ -43,9 +44,9 @@ fn the_names_in_the_certificates_of_the_node_are_answered() {
 #[test]
 fn a_rebound_name_is_misdirected() {
     let request = "GET /key/a HTTP/1.1\r\nHost: evil.example:7000\r\n\r\n";
-    let mut world = World::new();
+    let mut world = Fixture::new();
     let problem =
-        Answer::all(&world.raw(request.as_bytes()), false)[0].problem(421, "foreign-host");
+        TestResponse::all(&world.raw(request.as_bytes()), false)[0].problem(421, "foreign-host");
     assert!(problem["detail"].as_str().unwrap().contains("add evil.example"));
     assert!(world.node.calls.is_empty());
 }
@@ -55,7 +56,7 @@ fn health_checks_accept_any_host_name() {
     for host in ["Host: backend\r\n", "Host: evil.example:7000\r\n", ""] {
         for (path, status) in [("/livez", 200), ("/readyz?verbose", 200), ("/metrics", 421)] {
             let request = format!("GET {path} HTTP/1.1\r\n{host}\r\n");
-            let answers = Answer::all(&World::new().raw(request.as_bytes()), false);
+            let answers = TestResponse::all(&Fixture::new().raw(request.as_bytes()), false);
             let expected = if host.is_empty() { status.min(400) } else { status };
             assert_eq!(answers[0].status, expected, "{path} {host}");
         }
@@ -71,13 +72,13 @@ fn a_missing_doubled_or_malformed_host_is_bad() {
 
 #[test]
 fn http_1_0_needs_no_host() {
-    let answer = World::new().raw(b"GET /key/a HTTP/1.0\r\n\r\n");
-    assert_eq!(Answer::all(&answer, false)[0].exact(), (200, r#"{"a":""}"#));
+    let answer = Fixture::new().raw(b"GET /key/a HTTP/1.0\r\n\r\n");
+    assert_eq!(TestResponse::all(&answer, false)[0].exact(), (200, r#"{"a":""}"#));
 }
 
 #[test]
 fn a_page_of_another_site_can_not_write() {
-    let mut world = World::new();
+    let mut world = Fixture::new();
     for header in [
         "Origin: http://evil.example",
         "Origin: null",
@@ -104,7 +105,7 @@ fn a_page_of_another_site_can_not_write() {
 
 #[test]
 fn our_own_pages_and_programs_write_and_anyone_reads() {
-    let mut world = World::new();
+    let mut world = Fixture::new();
     let own = ["Origin: http://127.0.0.1:7000", "Sec-Fetch-Site: same-origin"];
     assert_eq!(world.send("PUT /v1/kv/a", &own, b"v").status, 204);
     assert_eq!(world.send("PUT /v1/kv/a", &["Sec-Fetch-Site: none"], b"v").status, 204);
@@ -118,7 +119,7 @@ fn our_own_pages_and_programs_write_and_anyone_reads() {
 
 #[test]
 fn a_page_of_another_site_gets_the_same_answer_whether_a_key_exists_or_not() {
-    let mut world = World::with(Node::new().with(b"a", b"v"), Options::new(""));
+    let mut world = Fixture::with(FakeNode::new().with(b"a", b"v"), Options::new(""));
     for header in ["Sec-Fetch-Site: cross-site", "Sec-Fetch-Site: same-site"] {
         for path in ["/v1/kv/a", "/v1/kv/b", "/v1/keys", "/v1/versioned/keys/a", "/metrics"] {
             world.send(&format!("GET {path}"), &[header], b"").problem(403, "foreign-origin");
@@ -132,7 +133,7 @@ fn a_page_of_another_site_gets_the_same_answer_whether_a_key_exists_or_not() {
 
 #[test]
 fn every_response_has_the_browser_security_headers() {
-    let mut world = World::with(Node::new().with(b"a", b"v"), Options::new(""));
+    let mut world = Fixture::with(FakeNode::new().with(b"a", b"v"), Options::new(""));
     let lines = ["GET /v1/kv/a", "GET /v1/kv/b", "PATCH /", "GET /livez", "GET /dashboard/app.js"];
     let mut answers = Vec::from(lines.map(|line| world.get(line)));
     world.refusal = Some(crate::Refusal::Full);
@@ -146,9 +147,9 @@ fn every_response_has_the_browser_security_headers() {
     }
 }
 
-fn locked() -> World {
+fn locked() -> Fixture {
     let options = Options { password: Some("secret".to_owned()), ..Options::new("") };
-    World::with(Node::new(), options)
+    Fixture::with(FakeNode::new(), options)
 }
 
 #[test]

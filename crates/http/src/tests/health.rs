@@ -6,12 +6,12 @@ use quorate_api::slot::slot;
 use quorate_api::status::{MemberStatus, Role};
 use quorate_api::{Error, Reply, Status};
 
-use super::world::World;
+use super::world::Fixture;
 use crate::Refusal;
 
 #[test]
 fn livez_needs_no_quorum() {
-    let mut world = World::new();
+    let mut world = Fixture::new();
     world.node.status.leader = 0;
     world.node.status.role = Role::Waiting;
     assert_eq!(world.get("GET /livez").exact(), (200, "ok\n"));
@@ -19,7 +19,7 @@ fn livez_needs_no_quorum() {
 
 #[test]
 fn a_loading_node_is_live_but_not_ready() {
-    let mut world = World::new();
+    let mut world = Fixture::new();
     (world.node.status.loading, world.refusal) = (true, Some(Refusal::Loading));
     assert_eq!(world.get("GET /livez").exact(), (200, "ok\n"));
     for (request, kind) in [("GET /readyz", "not-ready"), ("GET /v1/kv/k", "not-applied")] {
@@ -33,7 +33,7 @@ fn a_loading_node_is_live_but_not_ready() {
 
 #[test]
 fn livez_fails_when_only_a_restart_helps() {
-    let mut world = World::new();
+    let mut world = Fixture::new();
     world.node.status.role = Role::Stopped;
     world.node.status.stopped = Some("fsync failed".to_owned());
     let problem = world.get("GET /livez").problem(503, "stopped");
@@ -42,7 +42,7 @@ fn livez_fails_when_only_a_restart_helps() {
 
 #[test]
 fn a_node_is_not_ready_while_its_member_of_one_shard_is_not() {
-    let mut world = World::new();
+    let mut world = Fixture::new();
     let shard = |number, member| ShardStatus::of_member(ShardId(number), member);
     let ready = world.node.status.clone();
     world.node.status.shards =
@@ -57,7 +57,7 @@ fn a_node_is_not_ready_while_its_member_of_one_shard_is_not() {
 #[test]
 fn the_last_voter_of_a_shard_is_ready_for_the_others_once_the_rest_has_been_gone_for_a_while() {
     for (silent_ms, code) in [([100, 100], 503), ([9000, 100], 503), ([9000, 9000], 200)] {
-        let mut world = World::new();
+        let mut world = Fixture::new();
         let ready = world.node.status.clone();
         let voter = |(id, silent_ms): (&str, u64)| MemberStatus {
             id: id.to_owned(),
@@ -81,7 +81,7 @@ fn the_last_voter_of_a_shard_is_ready_for_the_others_once_the_rest_has_been_gone
 
 #[test]
 fn a_voter_is_not_ready_before_it_votes_in_every_shard() {
-    let mut world = World::new();
+    let mut world = Fixture::new();
     let mut member = world.node.status.clone();
     member.members.iter_mut().for_each(|it| it.voter = false);
     world.node.status.shards = vec![ShardStatus::of_member(ShardId(1), member)];
@@ -91,14 +91,14 @@ fn a_voter_is_not_ready_before_it_votes_in_every_shard() {
 
 #[test]
 fn with_a_placement_a_node_waits_only_for_the_shards_that_lack_its_vote() {
-    let (own, others) = (World::new().node.status.id, ["a", "b", "c"].map(str::to_owned));
+    let (own, others) = (Fixture::new().node.status.id, ["a", "b", "c"].map(str::to_owned));
     for (wanted, voters, status) in [
         (DesiredRole::Voter, &others[..], 200),
         (DesiredRole::Nothing, &others[..2], 200),
         (DesiredRole::Voter, &others[..2], 503),
         (DesiredRole::Nothing, &[own][..], 503),
     ] {
-        let mut world = World::new();
+        let mut world = Fixture::new();
         let voter = |id: &String| MemberStatus { id: id.clone(), voter: true, ..<_>::default() };
         let known = Status { members: voters.iter().map(voter).collect(), ..Status::default() };
         let fetched = Status { role: Role::Waiting, ..Status::default() };
@@ -113,7 +113,7 @@ fn with_a_placement_a_node_waits_only_for_the_shards_that_lack_its_vote() {
 #[test]
 fn a_leaderless_shard_on_other_nodes_does_not_fail_readiness() {
     for (leaders, read) in [([1, 1], "DBSIZE"), ([0, 1], "EXISTS 0a"), ([0, 0], "DBSIZE")] {
-        let mut world = World::new();
+        let mut world = Fixture::new();
         let shard = |(number, leader)| ShardStatus {
             shard: ShardId(number),
             slots: Slots::all().filter(|it| (it == slot(b"0a")) == (number == 2)),
@@ -146,7 +146,7 @@ fn readiness_reads_a_key_in_the_namespace_that_has_a_leader() {
         wanted: DesiredRole::Nothing,
         ..ShardStatus::default()
     };
-    let mut world = World::new();
+    let mut world = Fixture::new();
     world.node.status.shards = map.owners().iter().zip([0, 1]).map(shard).collect();
     let placement = vec![vec!["other".to_owned()]; 2];
     world.node.status.layout =
@@ -158,7 +158,7 @@ fn readiness_reads_a_key_in_the_namespace_that_has_a_leader() {
 
 #[test]
 fn verbose_readyz_lists_each_check() {
-    let mut world = World::new();
+    let mut world = Fixture::new();
     assert_eq!(world.get("GET /readyz").exact(), (200, "ok\n"));
     world.node.status.read_only = Some("the disk is full".to_owned());
     let lines = "[+] running: running\n[+] member: leader\n[+] leader: node1\n\
@@ -169,7 +169,7 @@ fn verbose_readyz_lists_each_check() {
 
 #[test]
 fn readyz_does_not_say_that_writes_are_accepted_when_memory_is_full() {
-    let mut world = World::new();
+    let mut world = Fixture::new();
     let status = &mut world.node.status;
     (status.engine_memory_bytes, status.max_memory_bytes) = (1001, 1000);
     let answer = world.get("GET /readyz?verbose");
@@ -184,7 +184,7 @@ fn readyz_does_not_say_that_writes_are_accepted_when_memory_is_full() {
 
 #[test]
 fn readyz_needs_a_read_that_sees_every_write() {
-    let mut world = World::new();
+    let mut world = Fixture::new();
     world.node.failure = Some(Error::not_applied("no majority"));
     let problem = world.get("GET /readyz").problem(503, "not-ready");
     let checks = problem["checks"].as_array().unwrap();
@@ -203,7 +203,7 @@ fn readyz_needs_a_leader_a_member_and_an_applied_log() {
         (|status| status.commit = 1_000_000, "caught-up"),
     ];
     for (spoil, name) in spoilers {
-        let mut world = World::new();
+        let mut world = Fixture::new();
         spoil(&mut world.node.status);
         let answer = world.get("GET /readyz");
         let problem = answer.problem(503, "not-ready");
@@ -216,7 +216,7 @@ fn readyz_needs_a_leader_a_member_and_an_applied_log() {
 
 #[test]
 fn metrics_are_in_the_text_format_with_help_and_type() {
-    let answer = World::new().get("GET /metrics");
+    let answer = Fixture::new().get("GET /metrics");
     assert_eq!(answer.header("content-type"), Some("text/plain; version=0.0.4; charset=utf-8"));
     let text = answer.text();
     for line in [
@@ -239,7 +239,7 @@ fn metrics_are_in_the_text_format_with_help_and_type() {
 
 #[test]
 fn every_sample_belongs_to_the_family_before_it_and_no_family_comes_twice() {
-    let text = World::new().get("GET /metrics").text().to_owned();
+    let text = Fixture::new().get("GET /metrics").text().to_owned();
     let mut families: Vec<&str> = Vec::new();
     for line in text.lines() {
         if let Some(family) = line.strip_prefix("# TYPE ") {
@@ -256,14 +256,14 @@ fn every_sample_belongs_to_the_family_before_it_and_no_family_comes_twice() {
 
 #[test]
 fn a_follower_reports_no_member_lag_metrics() {
-    let mut world = World::new();
+    let mut world = Fixture::new();
     world.node.status.role = Role::Follower;
     assert!(!world.get("GET /metrics").text().contains("member_lag"));
 }
 
 #[test]
 fn the_index_has_the_name_the_version_and_working_links() {
-    let mut world = World::new();
+    let mut world = Fixture::new();
     let index = world.get("GET /").json();
     assert_eq!((&index["name"], &index["version"]), (&"quorate".into(), &"1.2.3".into()));
     for (_, link) in index["links"].as_object().unwrap() {
@@ -275,7 +275,7 @@ fn the_index_has_the_name_the_version_and_working_links() {
 
 #[test]
 fn the_openapi_document_describes_paths_that_exist() {
-    let mut world = World::new();
+    let mut world = Fixture::new();
     let document = world.get("GET /openapi.json").json();
     assert_eq!(document["info"]["version"], "1.2.3");
     let paths = document["paths"].as_object().unwrap();
@@ -302,7 +302,7 @@ fn the_openapi_document_describes_paths_that_exist() {
 
 #[test]
 fn the_reference_is_served() {
-    let answer = World::new().get("GET /docs/HTTP.md");
+    let answer = Fixture::new().get("GET /docs/HTTP.md");
     assert_eq!(answer.header("content-type"), Some("text/markdown; charset=utf-8"));
     assert!(answer.text().starts_with("# "));
 }

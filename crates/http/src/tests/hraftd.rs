@@ -2,13 +2,13 @@
 
 use quorate_api::{AdminRequest, Consistency, Place, QuorumCheck};
 
-use super::node::{Node, idempotency};
-use super::world::World;
+use super::node::{FakeNode, idempotency};
+use super::world::Fixture;
 use crate::Options;
 
 #[test]
 fn post_key_sets_and_answers_nothing() {
-    let mut world = World::new();
+    let mut world = Fixture::new();
     let answer = world.post("POST /key", r#"{"user1": "batman"}"#);
     assert_eq!(answer.exact(), (200, ""));
     assert_eq!(answer.header("content-length"), Some("0"));
@@ -17,7 +17,7 @@ fn post_key_sets_and_answers_nothing() {
 
 #[test]
 fn several_pairs_are_one_command() {
-    let mut world = World::new();
+    let mut world = Fixture::new();
     assert_eq!(world.post("POST /key", r#"{"b":"2","a":"1","b":"3"}"#).exact(), (200, ""));
     assert_eq!(world.node.calls, ["MSET a 1 b 3"]);
     assert_eq!(world.post("POST /key", "{}").exact(), (200, ""));
@@ -26,7 +26,7 @@ fn several_pairs_are_one_command() {
 
 #[test]
 fn anything_but_an_object_of_strings_is_bad() {
-    let mut world = World::new();
+    let mut world = Fixture::new();
     let wrong =
         ["", "{", "[]", "\"a\"", r#"{"a":1}"#, r#"{"a":null}"#, r#"{"a":{}}"#, "a=b", "\u{ff}"];
     for body in wrong {
@@ -38,14 +38,14 @@ fn anything_but_an_object_of_strings_is_bad() {
 
 #[test]
 fn a_missing_key_reads_as_an_empty_value() {
-    let answer = World::new().get("GET /key/nobody");
+    let answer = Fixture::new().get("GET /key/nobody");
     assert_eq!(answer.exact(), (200, r#"{"nobody":""}"#));
     assert_eq!(answer.header("content-type"), Some("application/json"));
 }
 
 #[test]
 fn delete_answers_nothing_whether_the_key_was_there_or_not() {
-    let mut world = World::with(Node::new().with(b"a", b"1"), Options::new(""));
+    let mut world = Fixture::with(FakeNode::new().with(b"a", b"1"), Options::new(""));
     assert_eq!(world.get("DELETE /key/a").exact(), (200, ""));
     assert_eq!(world.get("DELETE /key/a").exact(), (200, ""));
     assert_eq!(world.node.calls, ["DEL a", "DEL a"]);
@@ -53,7 +53,8 @@ fn delete_answers_nothing_whether_the_key_was_there_or_not() {
 
 #[test]
 fn keys_are_percent_decoded_and_shown_escaped() {
-    let mut world = World::with(Node::new().with("a/ü \"".as_bytes(), b"<1>"), Options::new(""));
+    let mut world =
+        Fixture::with(FakeNode::new().with("a/ü \"".as_bytes(), b"<1>"), Options::new(""));
     let answer = world.get("GET /key/a%2F%C3%BC%20%22");
     assert_eq!(answer.exact(), (200, "{\"a/ü \\\"\":\"<1>\"}"));
     for path in ["/key/a/b", "/key/a/", "/key/%zz", "/key/%FF"] {
@@ -63,14 +64,14 @@ fn keys_are_percent_decoded_and_shown_escaped() {
 
 #[test]
 fn a_binary_value_is_a_conflict_that_points_to_v1() {
-    let mut world = World::with(Node::new().with(b"a", b"\xff\x00"), Options::new(""));
+    let mut world = Fixture::with(FakeNode::new().with(b"a", b"\xff\x00"), Options::new(""));
     let problem = world.get("GET /key/a").problem(409, "not-text");
     assert!(problem["detail"].as_str().unwrap().contains("/v1/kv/"));
 }
 
 #[test]
 fn join_takes_an_address_and_maybe_an_id() {
-    let mut world = World::new();
+    let mut world = Fixture::new();
     let body = r#"{"addr":"10.0.0.9:7000","id":"node9"}"#;
     assert_eq!(world.post("POST /join", body).exact(), (200, ""));
     assert_eq!(world.post("POST /join", r#"{"addr":"n9:7000"}"#).exact(), (200, ""));
@@ -90,7 +91,7 @@ fn join_takes_an_address_and_maybe_an_id() {
 
 #[test]
 fn leave_takes_an_address() {
-    let mut world = World::new();
+    let mut world = Fixture::new();
     assert_eq!(world.post("POST /leave", r#"{"addr":"10.0.0.3:7000"}"#).exact(), (200, ""));
     let leave = AdminRequest::Leave {
         member: "10.0.0.3:7000".to_owned(),
@@ -102,7 +103,7 @@ fn leave_takes_an_address() {
 
 #[test]
 fn a_refused_join_is_a_conflict_with_the_reason() {
-    let mut world = World::new();
+    let mut world = Fixture::new();
     world.node.refusal = Some("the id was used before");
     let problem = world.post("POST /join", r#"{"addr":"a:1"}"#).problem(409, "refused");
     assert_eq!(problem["detail"], "Nothing was changed: the id was used before.");
@@ -110,7 +111,7 @@ fn a_refused_join_is_a_conflict_with_the_reason() {
 
 #[test]
 fn status_names_me_the_leader_and_the_followers() {
-    let mut world = World::new();
+    let mut world = Fixture::new();
     let expected = concat!(
         r#"{"me":{"id":"node1","address":"10.0.0.1:7000"},"#,
         r#""leader":{"id":"node1","address":"10.0.0.1:7000"},"#,
@@ -124,7 +125,7 @@ fn status_names_me_the_leader_and_the_followers() {
 
 #[test]
 fn a_log_entry_is_one_readable_line() {
-    let mut world = World::new();
+    let mut world = Fixture::new();
     let answer = world.get("GET /xdr/log/12");
     assert_eq!(answer.exact(), (200, "i 12 t 2 t command d SET k v"));
     assert_eq!(answer.header("content-type"), Some("text/plain; charset=utf-8"));
@@ -135,7 +136,7 @@ fn a_log_entry_is_one_readable_line() {
 
 #[test]
 fn consistency_and_idempotency_work_in_this_dialect_too() {
-    let mut world = World::new();
+    let mut world = Fixture::new();
     world.get("GET /key/a?consistency=lease&_=1");
     assert_eq!(world.node.consistencies, [Consistency::Lease]);
     world.send("POST /key", &["Idempotency-Key: x"], br#"{"a":"b"}"#);
@@ -146,7 +147,7 @@ fn consistency_and_idempotency_work_in_this_dialect_too() {
 
 #[test]
 fn writes_reject_unknown_parameters_in_every_dialect() {
-    let mut world = World::new();
+    let mut world = Fixture::new();
     for (request, body) in [
         ("POST /key?ttl=60", r#"{"k":"v"}"#),
         ("DELETE /key/k?if=1", ""),

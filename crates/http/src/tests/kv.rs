@@ -4,13 +4,13 @@ use std::time::Duration;
 
 use quorate_api::Consistency;
 
-use super::node::{Node, idempotency};
-use super::world::World;
+use super::node::{FakeNode, idempotency};
+use super::world::Fixture;
 use crate::Options;
 
 #[test]
 fn raw_bytes_go_in_and_come_out() {
-    let mut world = World::new();
+    let mut world = Fixture::new();
     let bytes: Vec<u8> = (0..=255).collect();
     let put = world.send("PUT /v1/kv/k", &["Content-Type: text/html"], &bytes);
     assert_eq!(
@@ -29,7 +29,7 @@ fn raw_bytes_go_in_and_come_out() {
 
 #[test]
 fn an_empty_value_is_a_value() {
-    let mut world = World::new();
+    let mut world = Fixture::new();
     assert_eq!(world.send("PUT /v1/kv/k", &["Content-Length: 0"], b"").status, 204);
     let got = world.get("GET /v1/kv/k");
     assert_eq!((got.status, got.header("content-length")), (200, Some("0")));
@@ -38,7 +38,7 @@ fn an_empty_value_is_a_value() {
 
 #[test]
 fn a_key_is_the_rest_of_the_path_percent_decoded() {
-    let mut world = World::new();
+    let mut world = Fixture::new();
     for (path, key) in [
         ("a/b", b"a/b".as_slice()),
         ("a%2Fb", b"a/b"),
@@ -57,7 +57,7 @@ fn a_key_is_the_rest_of_the_path_percent_decoded() {
 
 #[test]
 fn a_missing_key_is_not_found() {
-    let mut world = World::new();
+    let mut world = Fixture::new();
     world.get("GET /v1/kv/k").problem(404, "key-not-found");
     world.get("DELETE /v1/kv/k").problem(404, "key-not-found");
     assert_eq!(world.get("HEAD /v1/kv/k").status, 404);
@@ -65,7 +65,7 @@ fn a_missing_key_is_not_found() {
 
 #[test]
 fn head_answers_what_get_would_without_the_value() {
-    let mut world = World::with(Node::new().with(b"k", b"value"), Options::new(""));
+    let mut world = Fixture::with(FakeNode::new().with(b"k", b"value"), Options::new(""));
     let head = world.get("HEAD /v1/kv/k");
     assert_eq!((head.status, head.header("content-length")), (200, Some("5")));
     assert_eq!((head.header("etag"), head.body.len()), (Some("\"1\""), 0));
@@ -73,7 +73,7 @@ fn head_answers_what_get_would_without_the_value() {
 
 #[test]
 fn a_conditional_read_of_the_current_revision_is_not_modified() {
-    let mut world = World::with(Node::new().with(b"k", b"v"), Options::new(""));
+    let mut world = Fixture::with(FakeNode::new().with(b"k", b"v"), Options::new(""));
     let fresh = world.send("GET /v1/kv/k", &["If-None-Match: \"1\""], b"");
     assert_eq!((fresh.status, fresh.header("etag"), fresh.text()), (304, Some("\"1\""), ""));
     let head = world.send("HEAD /v1/kv/k", &["If-None-Match: \"1\""], b"");
@@ -85,7 +85,7 @@ fn a_conditional_read_of_the_current_revision_is_not_modified() {
 
 #[test]
 fn a_write_takes_effect_only_under_its_condition() {
-    let mut world = World::new();
+    let mut world = Fixture::new();
     let created = world.send("PUT /v1/kv/k", &["If-None-Match: *"], b"1");
     assert_eq!((created.status, created.header("etag")), (201, Some("\"1\"")));
     let again = world.send("PUT /v1/kv/k", &["If-None-Match: *"], b"2");
@@ -107,7 +107,7 @@ fn a_write_takes_effect_only_under_its_condition() {
 
 #[test]
 fn an_invalid_etag_fails_without_calling_the_node() {
-    let mut world = World::new();
+    let mut world = Fixture::new();
     for tag in ["\"x\"", "\"0\"", "W/\"1\""] {
         let header = format!("If-Match: {tag}");
         world.send("PUT /v1/kv/k", &[&header], b"v").problem(412, "precondition-failed");
@@ -118,7 +118,7 @@ fn an_invalid_etag_fails_without_calling_the_node() {
 
 #[test]
 fn a_ttl_becomes_milliseconds_and_the_expiry_a_header() {
-    let mut world = World::new();
+    let mut world = Fixture::new();
     assert_eq!(world.send("PUT /v1/kv/k?ttl=10", &[], b"v").status, 204);
     assert_eq!(world.send("PUT /v1/kv/k?ttl=500ms", &[], b"v").status, 204);
     assert_eq!(world.node.calls, ["KV.PUT k v  10000", "KV.PUT k v  500"]);
@@ -132,7 +132,7 @@ fn a_ttl_becomes_milliseconds_and_the_expiry_a_header() {
 
 #[test]
 fn a_read_says_how_consistent_it_must_be() {
-    let mut world = World::with(Node::new().with(b"k", b"v"), Options::new(""));
+    let mut world = Fixture::with(FakeNode::new().with(b"k", b"v"), Options::new(""));
     let levels = ["lease", "linearizable", "stale&max_staleness=2s"];
     let levels = levels.map(|level| format!("?consistency={level}"));
     for query in levels.iter().map(String::as_str).chain([""]) {
@@ -149,7 +149,7 @@ fn a_read_says_how_consistent_it_must_be() {
 
 #[test]
 fn an_idempotency_key_goes_with_the_write() {
-    let mut world = World::new();
+    let mut world = Fixture::new();
     world.send("PUT /v1/kv/k", &["Idempotency-Key: 8e03978e"], b"v");
     world.send("DELETE /v1/kv/k", &["Idempotency-Key: other"], b"");
     world.send("PUT /v1/kv/k", &[], b"v");
@@ -164,7 +164,7 @@ fn an_idempotency_key_goes_with_the_write() {
 
 #[test]
 fn encoded_multipart_and_partial_bodies_are_rejected() {
-    let mut world = World::new();
+    let mut world = Fixture::new();
     let gzip = ["Content-Encoding: gzip"];
     world.send("PUT /v1/kv/k", &gzip, b"v").problem(415, "unsupported-encoding");
     let form = ["Content-Type: Multipart/form-data; boundary=x"];

@@ -10,37 +10,37 @@ use quorate_env::clock::Sleep;
 use quorate_env::{Clock, Mono};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use super::node::Node;
-use super::world::{Answer, World, yields};
+use super::node::FakeNode;
+use super::world::{Fixture, TestResponse, yields};
 use crate::{Options, Refusal};
 
 #[test]
 fn a_body_over_the_limit_is_rejected_by_its_content_length() {
-    let mut world = World::new();
+    let mut world = Fixture::new();
     let length = limits::VALUE_BYTES_MAX + 1;
     let head =
         format!("PUT /v1/kv/k HTTP/1.1\r\nHost: 10.0.0.1\r\nContent-Length: {length}\r\n\r\n");
     let answer = world.raw(head.as_bytes());
-    Answer::all(&answer, false)[0].problem(413, "too-large");
+    TestResponse::all(&answer, false)[0].problem(413, "too-large");
     assert!(world.node.calls.is_empty());
 }
 
 #[test]
 fn a_body_over_the_limit_is_refused_as_it_arrives() {
-    let mut world = World::new();
+    let mut world = Fixture::new();
     let mut request =
         b"POST /join HTTP/1.1\r\nHost: 10.0.0.1\r\nTransfer-Encoding: chunked\r\n\r\n\
                         11000\r\n"
             .to_vec();
     request.extend_from_slice(&vec![b' '; 0x11000]);
     request.extend_from_slice(b"\r\n0\r\n\r\n");
-    Answer::all(&world.raw(&request), false)[0].problem(413, "too-large");
+    TestResponse::all(&world.raw(&request), false)[0].problem(413, "too-large");
 }
 
 #[test]
 fn a_value_of_the_limit_is_stored() {
     let options = Options::new("");
-    let mut world = World::with(Node::new(), options);
+    let mut world = Fixture::with(FakeNode::new(), options);
     let value = vec![7; limits::VALUE_BYTES_MAX];
     assert_eq!(world.send("PUT /v1/kv/k", &[], &value).status, 204);
     assert_eq!(world.node.data[b"k".as_slice()].0.len(), value.len());
@@ -48,15 +48,15 @@ fn a_value_of_the_limit_is_stored() {
 
 #[test]
 fn a_head_over_the_limit_is_refused() {
-    let mut world = World::new();
+    let mut world = Fixture::new();
     let header = format!("X-Long: {}", "x".repeat(limits::HTTP_HEADER_BYTES_MAX));
     let request = format!("GET /livez HTTP/1.1\r\nHost: 10.0.0.1\r\n{header}\r\n\r\n");
-    assert_eq!(Answer::all(&world.raw(request.as_bytes()), false)[0].status, 431);
+    assert_eq!(TestResponse::all(&world.raw(request.as_bytes()), false)[0].status, 431);
 }
 
 #[test]
 fn a_key_in_a_body_has_its_limit_too() {
-    let mut world = World::new();
+    let mut world = Fixture::new();
     let body = format!("{{\"{}\":\"v\"}}", "k".repeat(limits::KEY_BYTES_MAX + 1));
     world.post("POST /key", &body).problem(400, "bad-request");
     assert!(world.node.calls.is_empty());
@@ -64,7 +64,7 @@ fn a_key_in_a_body_has_its_limit_too() {
 
 #[test]
 fn more_pairs_than_one_command_takes_are_bad() {
-    let mut world = World::new();
+    let mut world = Fixture::new();
     let pairs = (0..limits::ARGS_MAX / 2).map(|number| format!("\"{number}\":\"\""));
     let body = format!("{{{}}}", pairs.collect::<Vec<_>>().join(","));
     let problem = world.post("POST /key", &body).problem(400, "bad-request");
@@ -91,11 +91,11 @@ impl Clock for ManualClock {
     }
 }
 
-pub(super) fn timed() -> (World, ManualClock) {
+pub(super) fn timed() -> (Fixture, ManualClock) {
     let hands = ManualClock::default();
     let clock: Arc<dyn Clock> = Arc::new(hands.clone());
     let options = Options { clock: Some(clock), ..Options::new("") };
-    (World::with(Node::new(), options), hands)
+    (Fixture::with(FakeNode::new(), options), hands)
 }
 
 /// Lets `seconds` pass one by one, and lets all tasks run after each.
@@ -117,7 +117,7 @@ fn every_response_has_a_date_header() {
 
 #[test]
 fn only_health_checks_are_served_at_the_connection_limit() {
-    let mut world = World::new();
+    let mut world = Fixture::new();
     world.refusal = Some(Refusal::Full);
     let answer = world.post("PUT /v1/kv/k", "v");
     answer.problem(503, "overloaded");
@@ -125,7 +125,7 @@ fn only_health_checks_are_served_at_the_connection_limit() {
     assert!(world.node.calls.is_empty());
     // A refused connection is closed after one answer, to make space for others.
     let twice = b"GET /livez HTTP/1.1\r\nHost: 10.0.0.1\r\n\r\n".repeat(2);
-    let answers = Answer::all(&world.raw(&twice), false);
+    let answers = TestResponse::all(&world.raw(&twice), false);
     assert_eq!((answers.len(), answers[0].exact()), (1, (200, "ok\n")));
     assert_eq!(answers[0].header("connection"), Some("close"));
     assert_eq!(world.get("GET /readyz").status, 200);
@@ -177,7 +177,7 @@ fn a_body_that_stops_arriving_closes_the_connection() {
 #[test]
 fn a_client_that_does_not_read_is_disconnected() {
     let (mut world, hands) = timed();
-    world.node = Node::new().with(b"k", &vec![b'x'; 1024 * 1024]);
+    world.node = FakeNode::new().with(b"k", &vec![b'x'; 1024 * 1024]);
     world.talk(async |mut stream| {
         let request = b"GET /v1/kv/k HTTP/1.1\r\nHost: 10.0.0.1\r\n\r\n";
         stream.write_all(request).await.unwrap();

@@ -6,7 +6,7 @@ use quorate_env::Clock;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream};
 
 use super::limits::{ManualClock, pass, timed};
-use super::world::{Answer, yields};
+use super::world::{TestResponse, yields};
 
 /// More than the buffers between client and server can hold.
 static BODY: [u8; 300_000] = [b'b'; 300_000];
@@ -31,7 +31,7 @@ fn a_request_that_is_refused_by_its_head_is_answered_when_its_body_has_been_sent
         let (mut world, _) = timed();
         let request = [head(line, BODY.len()), BODY.to_vec()].concat();
         let answer = world.talk(async |stream| send_then_read(stream, &request).await);
-        assert_eq!(Answer::all(&answer, false)[0].status, status, "{line}");
+        assert_eq!(TestResponse::all(&answer, false)[0].status, status, "{line}");
     }
 }
 
@@ -40,7 +40,7 @@ fn a_malformed_request_gets_its_response_after_the_client_has_sent_everything() 
     let (mut world, _) = timed();
     let request = [b"GET /livez HTTP/1.1\r\nno header\r\n".to_vec(), BODY.to_vec()].concat();
     let answer = world.talk(async |stream| send_then_read(stream, &request).await);
-    assert_eq!(Answer::all(&answer, false)[0].status, 400);
+    assert_eq!(TestResponse::all(&answer, false)[0].status, 400);
 }
 
 #[test]

@@ -14,7 +14,7 @@ use quorate_api::{
 type Entry = (Vec<u8>, i64, i64);
 
 /// A fake node.
-pub(super) struct Node {
+pub(super) struct FakeNode {
     pub(super) data: BTreeMap<Vec<u8>, Entry>,
     pub(super) revision: i64,
     pub(super) status: Status,
@@ -44,7 +44,7 @@ pub(super) struct Node {
     pub(super) held: Vec<Request>,
 }
 
-impl Node {
+impl FakeNode {
     pub(super) fn new() -> Self {
         Self {
             data: BTreeMap::new(),

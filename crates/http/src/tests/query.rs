@@ -3,7 +3,7 @@
 use serde_json::Value;
 
 use super::rights::body;
-use super::world::World;
+use super::world::Fixture;
 use crate::index::OPENAPI;
 
 /// Returns true for the reads that ignore unknown parameters: browsers, probes and scrapers add
@@ -21,7 +21,7 @@ fn every_route_rejects_an_unknown_parameter_and_changes_nothing() {
             if methods.get(method).is_none() || ignores_parameters(method, path) {
                 continue;
             }
-            let mut world = World::new();
+            let mut world = Fixture::new();
             let own_name = world.get("GET /v1/node").json()["id"].as_str().unwrap().to_owned();
             let real = path.replace("{member}", &own_name).replace("{id}", "1");
             let line =

@@ -2,13 +2,13 @@
 
 use quorate_api::{AdminRequest, Place};
 
-use super::node::Node;
-use super::world::World;
+use super::node::FakeNode;
+use super::world::Fixture;
 use crate::Options;
 
 #[test]
 fn a_key_is_set_echoed_and_read_with_or_without_the_slash() {
-    let mut world = World::new();
+    let mut world = Fixture::new();
     let value = r#"{"value":"some-value"}"#;
     assert_eq!(world.get("GET /keys/some-key/").exact(), (200, r#"{"value":""}"#));
     let spaced = r#"{"value": "some-value"}"#;
@@ -21,7 +21,7 @@ fn a_key_is_set_echoed_and_read_with_or_without_the_slash() {
 
 #[test]
 fn join_answers_an_empty_object() {
-    let mut world = World::new();
+    let mut world = Fixture::new();
     for path in ["/cluster/join/", "/cluster/join"] {
         let answer = world.post(&format!("POST {path}"), r#"{"address":"a:1"}"#);
         assert_eq!(answer.exact(), (200, "{}"));
@@ -32,7 +32,7 @@ fn join_answers_an_empty_object() {
 
 #[test]
 fn keys_are_percent_decoded_and_binary_ones_can_be_written() {
-    let mut world = World::with(Node::new().with(b"bin", b"\xff"), Options::new(""));
+    let mut world = Fixture::with(FakeNode::new().with(b"bin", b"\xff"), Options::new(""));
     world.post("POST /keys/a%2Fb%FF/", r#"{"value":"v"}"#);
     assert_eq!(world.node.data[b"a/b\xff".as_slice()].0, b"v");
     world.get("GET /keys/a%2Fb%FF/").problem(400, "bad-request");
@@ -43,6 +43,6 @@ fn keys_are_percent_decoded_and_binary_ones_can_be_written() {
 #[test]
 fn anything_but_a_value_is_bad() {
     for body in ["", "{}", r#"{"value":1}"#, r#"{"value":"v","ttl":1}"#, r#""v""#] {
-        World::new().post("POST /keys/k/", body).problem(400, "bad-request");
+        Fixture::new().post("POST /keys/k/", body).problem(400, "bad-request");
     }
 }

@@ -8,12 +8,12 @@ use quorate_api::acl::{AclVersion, StoredUser, User, Users, merge};
 use serde_json::Value;
 use tokio::sync::watch;
 
-use super::node::Node;
-use super::world::World;
+use super::node::FakeNode;
+use super::world::Fixture;
 use crate::Options;
 
 /// Returns a node with the user `ann`, whose password is `pw`. Anonymous requests are rejected.
-fn world(rules: &str) -> World {
+fn world(rules: &str) -> Fixture {
     world_of(&[("ann", &format!("on >pw {rules}")), ("default", "off")])
 }
 
@@ -38,15 +38,15 @@ fn users(rules: &[(&'static str, &str)]) -> Arc<Users> {
 }
 
 /// Returns a node with these users, whose configured password is `file`.
-fn world_of(rules: &[(&'static str, &str)]) -> World {
+fn world_of(rules: &[(&'static str, &str)]) -> Fixture {
     world_with(watch::channel(users(rules)).1)
 }
 
-fn world_with(users: watch::Receiver<Arc<Users>>) -> World {
+fn world_with(users: watch::Receiver<Arc<Users>>) -> Fixture {
     let users = Some(users);
     let password = Some("file".to_owned());
     let options = Options { password, users, ..Options::new("1.2.3") };
-    World::with(Node::new().with(b"app:1", b"v"), options)
+    Fixture::with(FakeNode::new().with(b"app:1", b"v"), options)
 }
 
 /// ann:pw
@@ -168,7 +168,7 @@ fn only_a_client_that_has_logged_in_keeps_its_connection() {
         assert_eq!(world.get(line).header("connection"), Some("close"), "{line}");
     }
     assert_eq!(world.send("GET /metrics", &[ANN], b"").header("connection"), None);
-    assert_eq!(World::new().get("GET /livez").header("connection"), None);
+    assert_eq!(Fixture::new().get("GET /livez").header("connection"), None);
 }
 
 #[test]

@@ -9,7 +9,7 @@ use quorate_api::handle::{self, Requests};
 use serde_json::Value;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream};
 
-use super::node::Node;
+use super::node::FakeNode;
 use super::pipe::Pipe;
 use crate::{Options, Refusal, Server, serve, turn_away};
 
@@ -25,20 +25,20 @@ pub(super) fn run<F: Future>(future: F) -> F::Output {
 }
 
 /// A server in front of a node.
-pub(super) struct World {
+pub(super) struct Fixture {
     pub(super) server: Arc<Server>,
-    pub(super) node: Node,
+    pub(super) node: FakeNode,
     requests: Requests,
     /// If set, connections are refused for this reason.
     pub(super) refusal: Option<Refusal>,
 }
 
-impl World {
+impl Fixture {
     pub(super) fn new() -> Self {
-        Self::with(Node::new(), Options::new("1.2.3"))
+        Self::with(FakeNode::new(), Options::new("1.2.3"))
     }
 
-    pub(super) fn with(node: Node, options: Options) -> Self {
+    pub(super) fn with(node: FakeNode, options: Options) -> Self {
         let (handle, requests) = handle::channel();
         Self { server: Arc::new(Server::new(handle, options)), node, requests, refusal: None }
     }
@@ -100,7 +100,7 @@ impl World {
     }
 
     /// One request with `headers` (whole lines) and `body`.
-    pub(super) fn send(&mut self, line: &str, headers: &[&str], body: &[u8]) -> Answer {
+    pub(super) fn send(&mut self, line: &str, headers: &[&str], body: &[u8]) -> TestResponse {
         let mut request = format!("{line} HTTP/1.1\r\nHost: 127.0.0.1:7000\r\n");
         for header in headers {
             request.push_str(header);
@@ -113,29 +113,29 @@ impl World {
         request.extend_from_slice(b"\r\n");
         request.extend_from_slice(body);
         let head_only = line.starts_with("HEAD ");
-        Answer::all(&self.raw(&request), head_only).pop().expect("one answer")
+        TestResponse::all(&self.raw(&request), head_only).pop().expect("one answer")
     }
 
     /// One request without a body.
-    pub(super) fn get(&mut self, line: &str) -> Answer {
+    pub(super) fn get(&mut self, line: &str) -> TestResponse {
         self.send(line, &[], b"")
     }
 
     /// One request with a body.
-    pub(super) fn post(&mut self, line: &str, body: &str) -> Answer {
+    pub(super) fn post(&mut self, line: &str, body: &str) -> TestResponse {
         self.send(line, &["Content-Type: application/x-www-form-urlencoded"], body.as_bytes())
     }
 }
 
 /// An answer from the server.
 #[derive(Debug)]
-pub(super) struct Answer {
+pub(super) struct TestResponse {
     pub(super) status: u16,
     pub(super) headers: Vec<(String, String)>,
     pub(super) body: Vec<u8>,
 }
 
-impl Answer {
+impl TestResponse {
     /// All answers in `bytes`.
     pub(super) fn all(mut bytes: &[u8], head_only: bool) -> Vec<Self> {
         let mut answers = Vec::new();

@@ -9,7 +9,7 @@ use super::FoundValue;
 use crate::client::Client;
 use crate::condition::{self, Freshness};
 use crate::error::Problem;
-use crate::keys::Description;
+use crate::keys::KeyMetadata;
 use crate::rights;
 
 /// Returns whether the caller may run the commands that [`read`] needs.
@@ -33,7 +33,7 @@ pub(super) async fn read(
 ) -> Result<Option<FoundValue>, Problem> {
     // Order matters: an entity tag that is newer than the document would let a client overwrite a
     // change that it has not seen. An older tag only makes a conditional write fail.
-    let Some(before) = Description::read(client, key, consistency).await? else { return Ok(None) };
+    let Some(before) = KeyMetadata::read(client, key, consistency).await? else { return Ok(None) };
     if before.kind != Some(Kind::Json) {
         return Err(wrong_type);
     }
@@ -44,7 +44,7 @@ pub(super) async fn read(
     };
     // `If-Match` asks for one exact revision, so the document must not have changed meanwhile.
     if headers.contains_key(header::IF_MATCH) {
-        let Some(after) = Description::read(client, key, consistency).await? else {
+        let Some(after) = KeyMetadata::read(client, key, consistency).await? else {
             return Ok(None);
         };
         if condition::freshness(headers, after.revision)? == Freshness::Failed {

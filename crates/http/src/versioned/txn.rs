@@ -13,8 +13,8 @@ use serde_json::json;
 use super::shapes::{self, Key, Number};
 use super::{write, written};
 use crate::binary::Binary;
-use crate::body::HeldBody;
-use crate::charged::WhenFull;
+use crate::body::ChargedBody;
+use crate::charged::OverflowPolicy;
 use crate::client::RequestClient;
 use crate::error::{Problem, ProblemKind};
 use crate::{answer, idempotency, json, query};
@@ -200,7 +200,7 @@ pub(super) async fn run(
     let (head, body) = request.into_parts();
     query::none(&head.uri)?;
     let containers_max = CONTAINERS_PER_OP * client.txn_limits.total();
-    let decode = move |held: &HeldBody| {
+    let decode = move |held: &ChargedBody| {
         if containers(&held.bytes) > containers_max {
             return Err(Refusal::TooManyOps.into());
         }
@@ -212,8 +212,8 @@ pub(super) async fn run(
     let reply = client.versioned_reply(call, Consistency::Linearizable, idempotency).await?;
     let shape =
         move |reply| Outcome::of(&txn, Txn::parse(reply)?).ok_or_else(Problem::unexpected_reply);
-    let when_full = if is_read_only { WhenFull::Refuse } else { WhenFull::Send };
-    answer::json_of_any(&client, reply, when_full, shape).await.map_err(|problem| {
+    let overflow_policy = if is_read_only { OverflowPolicy::Refuse } else { OverflowPolicy::Send };
+    answer::json_of_any(&client, reply, overflow_policy, shape).await.map_err(|problem| {
         if is_read_only || problem.kind() != ProblemKind::TooLarge {
             return problem;
         }

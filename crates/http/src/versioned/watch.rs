@@ -27,7 +27,7 @@ use super::open_ended;
 use super::shapes::{self, Key, Number};
 use crate::answer;
 use crate::binary::Binary;
-use crate::charged::{self, WhenFull};
+use crate::charged::{self, OverflowPolicy};
 use crate::client::{Client, RequestClient};
 use crate::error::Problem;
 use crate::events::{COMMENT, LAST_EVENT_ID, RETRY};
@@ -132,7 +132,7 @@ async fn relay(
                 let mut charge = client.account().charge(0);
                 charge.grow(limits::OUTPUT_BYTES_MAX.min(weight)).await;
                 let encode = move || {
-                    charged::encode(charge, WhenFull::Send, |out| write_changes(out, &events))
+                    charged::encode(charge, OverflowPolicy::Send, |out| write_changes(out, &events))
                 };
                 client.work(weight, encode).await.map_err(|_| ended(TOO_LARGE))
             }

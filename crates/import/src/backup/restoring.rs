@@ -6,7 +6,7 @@
 use std::mem::take;
 use std::sync::Arc;
 
-use quorate_client::halt::{Halt, Outcome, key_name};
+use quorate_client::halt::{Outcome, StepError, key_name};
 use quorate_client::redis::connection::{Connection, encoded, put_command};
 use quorate_rdb::{CommandBuilder, Key, Kind, Piece, PieceSize};
 use quorate_resp::Value;
@@ -14,12 +14,12 @@ use quorate_resp::Value;
 use super::Mode;
 use crate::blocks::{ARGS_TARGET, BYTES_TARGET};
 use crate::board::OUTAGE_MAX;
-use crate::chains::{Chain, Chains};
+use crate::chains::{Checkpoint, Checkpoints};
 use crate::clock::Clock;
 use crate::job::random_step;
-use crate::record::Record;
+use crate::record::ProgressRecord;
 use crate::routes::{Route, Routes};
-use crate::sink::{Pieces, Sink};
+use crate::sink::{NextPieceFn, Sink};
 use crate::survey::Findings;
 use crate::target::{self, END, Target};
 
@@ -53,7 +53,7 @@ impl Commands {
         rebuild: &mut CommandBuilder<'_>,
         option: Option<&[u8]>,
     ) -> Outcome<()> {
-        let unfit = |cause| Halt::Unfit(format!("{}: {cause}", key_name(key.db, &key.name)));
+        let unfit = |cause| StepError::Unfit(format!("{}: {cause}", key_name(key.db, &key.name)));
         if let Some(command) = rebuild.command(piece).map_err(unfit)? {
             self.put(&Vec::from_iter(command.as_args().iter_from(0).chain(option)));
         }
@@ -81,7 +81,7 @@ pub(super) fn earlier_run(target: &mut Target) -> Outcome<Option<u64>> {
     match status.record {
         Some(record) if record.source == SOURCE => Ok(Some(record.run)),
         _ if status.step == 0 => Ok(None),
-        _ => Err(Halt::Failed(
+        _ => Err(StepError::Failed(
             "the cluster has an unfinished import, and only one import can run at a time; finish \
              that import, or abandon it with the Redis command IMPORT END"
                 .to_owned(),
@@ -94,7 +94,7 @@ pub(super) fn earlier_run(target: &mut Target) -> Outcome<Option<u64>> {
 pub(super) fn check_rights(target: &mut Target) -> Outcome<()> {
     let name = Route::default().temporary_name(0, 0);
     target.retry(|connection| match connection.call(&[b"EXISTS", name.as_slice()])? {
-        Value::Error(why) if why.starts_with("NOPERM") => Err(Halt::Failed(format!(
+        Value::Error(why) if why.starts_with("NOPERM") => Err(StepError::Failed(format!(
             "{why}: an import also writes temporary keys named quorate-import:*, so its user \
              needs the permissions +@all ~*"
         ))),
@@ -132,7 +132,7 @@ fn watch(connection: &mut Connection, db: &str, key: &[u8]) -> Outcome<bool> {
     connection.demand(&["SELECT", db])?;
     // The key begins with the prefix of its namespace, which can contain any bytes.
     if let Value::Error(why) = connection.call(&[b"WATCH", key])? {
-        return Err(Halt::Failed(format!("{} refuses WATCH: {why}", connection.addr)));
+        return Err(StepError::Failed(format!("{} refuses WATCH: {why}", connection.addr)));
     }
     Ok(connection.call(&[b"EXISTS", key])? == Value::Int(1))
 }
@@ -150,7 +150,7 @@ pub(super) struct RestoreSink {
     pub(super) clock: Clock,
     replaces: bool,
     routes: Arc<Routes>,
-    chains: Chains,
+    checkpoints: Checkpoints,
     run: u64,
     /// The database of the keys that are being written.
     db: u64,
@@ -172,10 +172,15 @@ impl RestoreSink {
         }
         let run = random_step();
         // With `merges`, the --restart of another import removes no key.
-        let record = Record { run, source: SOURCE.to_owned(), merges: true, ..Record::default() };
-        let root = Chain::begin(&mut target, routes.root(), record, false)?;
+        let record = ProgressRecord {
+            run,
+            source: SOURCE.to_owned(),
+            merges: true,
+            ..ProgressRecord::default()
+        };
+        let root = Checkpoint::begin(&mut target, routes.root(), record, false)?;
         Ok(Self {
-            chains: Chains::of(&mut target, root, false)?,
+            checkpoints: Checkpoints::of(&mut target, root, false)?,
             // Order matters: the steps above have given the log a current timestamp.
             clock: Clock::of(&mut target)?,
             target,
@@ -197,7 +202,7 @@ impl RestoreSink {
     }
 
     /// Cleans up the cluster after `halt`, and adds advice for the operator to the error.
-    pub(super) fn give_up(&mut self, halt: &Halt) -> Halt {
+    pub(super) fn give_up(&mut self, halt: &StepError) -> StepError {
         let mut text = format!(
             "{halt}\n{} keys were restored, and no key was restored partially. Run the same \
              command again to restore the remaining keys.",
@@ -215,7 +220,7 @@ impl RestoreSink {
                  {time} s. Cause: {why}"
             );
         }
-        Halt::Failed(text)
+        StepError::Failed(text)
     }
 
     /// Runs `commands` as the next step on `route`. Returns their replies, or an empty list if the
@@ -228,7 +233,7 @@ impl RestoreSink {
         growing: Option<&Key>,
     ) -> Outcome<Vec<Value>> {
         let (db, temporary) = (self.db.to_string(), route.temporary_name(self.run, self.db));
-        let Chain { step, record } = self.chains.at(route);
+        let Checkpoint { step, record } = self.checkpoints.at(route);
         let previous = *step;
         let head = target::head([previous, previous + 1], record, false);
         let block = [head.as_slice(), &encoded(&["SELECT", &db]), &commands.bytes].concat();
@@ -243,7 +248,7 @@ impl RestoreSink {
             }
             match (target::status(connection, route)?.step, growing) {
                 (step, _) if step == previous + 1 => Ok(Vec::new()),
-                (step, Some(key)) if step == previous => Err(Halt::Failed(format!(
+                (step, Some(key)) if step == previous => Err(StepError::Failed(format!(
                     "{}: its temporary key was flushed, evicted, modified or expired before the \
                      value was completely restored",
                     key_name(key.db, &key.name)
@@ -347,7 +352,7 @@ impl RestoreSink {
         Ok(())
     }
 
-    fn large(&mut self, key: &Key, pieces: Pieces<'_>) -> Outcome<()> {
+    fn large(&mut self, key: &Key, pieces: NextPieceFn<'_>) -> Outcome<()> {
         if self.wanted(&[&key.name])? == [false] {
             return Ok(());
         }
@@ -380,7 +385,7 @@ impl RestoreSink {
 }
 
 impl Sink for RestoreSink {
-    fn key(&mut self, key: &Key, pieces: Pieces<'_>) -> Outcome<()> {
+    fn key(&mut self, key: &Key, pieces: NextPieceFn<'_>) -> Outcome<()> {
         if key.db != self.db {
             self.flush()?;
             self.db = key.db;

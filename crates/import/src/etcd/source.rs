@@ -7,7 +7,7 @@ use quorate::Bytes;
 use quorate_api::versioned::{KeyRange, KeyValue, first};
 use quorate_client::advice;
 use quorate_client::cause::ConnectionFailure;
-use quorate_client::halt::{Halt, Outcome};
+use quorate_client::halt::{Outcome, StepError};
 use quorate_client::redis::connection::{Endpoint, SILENCE_MAX};
 use quorate_client::shown;
 use quorate_env::real::Executor;
@@ -36,7 +36,7 @@ fn all_from(key: Bytes) -> RangeRequest {
 
 impl<'a> Source<'a> {
     pub(super) fn new(endpoint: &'a Endpoint) -> Outcome<Self> {
-        let executor = Executor::new().map_err(|error| Halt::Failed(error.to_string()))?;
+        let executor = Executor::new().map_err(|error| StepError::Failed(error.to_string()))?;
         Ok(Self { endpoint, connection: None, executor })
     }
 
@@ -118,7 +118,7 @@ impl<'a> Source<'a> {
             .inspect_err(|_| self.connection = None)
     }
 
-    fn failure(&self, status: &Status) -> Halt {
+    fn failure(&self, status: &Status) -> StepError {
         let text = shown::text(status.message.as_bytes());
         let on_certificate = ConnectionFailure::all_in(&text)
             .find_map(|cause| advice::on_certificate(cause, "--source-"))
@@ -136,7 +136,7 @@ impl<'a> Source<'a> {
             }
             _ => "",
         };
-        Halt::Failed(format!("{}: {text}{advice}", self.endpoint.addr))
+        StepError::Failed(format!("{}: {text}{advice}", self.endpoint.addr))
     }
 }
 

@@ -13,7 +13,7 @@ use crate::mapping::Mapping;
 const FOREIGN_CATEGORIES: [&str; 8] =
     ["array", "bloom", "cms", "cuckoo", "graph", "tdigest", "timeseries", "topk"];
 
-pub(super) struct Translated {
+pub(super) struct TranslatedUser {
     pub(super) user: User,
     /// The arguments for ACL SETUSER, with hashes instead of passwords.
     pub(super) rules: Vec<Vec<u8>>,
@@ -25,7 +25,7 @@ pub(super) fn translate(
     name: &[u8],
     words: &[Vec<u8>],
     mapping: &Mapping,
-) -> Result<Translated, String> {
+) -> Result<TranslatedUser, String> {
     if name.len() > USER_NAME_BYTES_MAX || !acl::is_name(name) {
         return Err(format!(
             "a user name must not contain spaces or exceed {USER_NAME_BYTES_MAX} bytes"
@@ -52,7 +52,7 @@ pub(super) fn translate(
     if user.encode().len() > USER_BYTES_MAX {
         return Err(format!("the ACL rules exceed the limit of {USER_BYTES_MAX} bytes"));
     }
-    Ok(Translated { user, rules, unknown })
+    Ok(TranslatedUser { user, rules, unknown })
 }
 
 /// Translates one rule for keys, channels or commands. Returns an empty rule if it is omitted.

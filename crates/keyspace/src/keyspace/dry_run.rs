@@ -45,7 +45,7 @@ pub(super) struct EmptyEngine(Option<Box<dyn Engine>>);
 
 impl std::fmt::Debug for EmptyEngine {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("StandIn")
+        f.write_str("EmptyEngine")
     }
 }
 

@@ -109,7 +109,7 @@ pub struct FrozenView {
 
 impl std::fmt::Debug for FrozenView {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "Frozen(at {})", self.view.applied())
+        write!(f, "FrozenView(at {})", self.view.applied())
     }
 }
 

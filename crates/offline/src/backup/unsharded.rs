@@ -13,8 +13,8 @@ use quorate_node::Config;
 use quorate_node::directory::{ENGINE_DIR, StateMachine};
 
 use super::{
-    BlockReader, NODE, NewGroups, Progress, RestoreError, Verified, admitted, failed, sift, told,
-    unusable,
+    BlockReader, GroupParams, NODE, ProgressFn, RestoreError, VerifiedBackup, admitted, failed,
+    sift, told, unusable,
 };
 use crate::fresh_log;
 use crate::new_state::{self, PIECE_BYTES};
@@ -34,8 +34,8 @@ pub struct Omissions {
 }
 
 /// The result of [`write()`].
-pub(super) struct Merged {
-    pub(super) verified: Verified,
+pub(super) struct MergeResult {
+    pub(super) verified: VerifiedBackup,
     /// The index from which the new cluster continues.
     pub(super) index: Index,
     pub(super) omissions: Omissions,
@@ -43,18 +43,20 @@ pub(super) struct Merged {
 
 /// Merges all parts of the backup, and writes the state and the log into the data directory.
 pub(super) async fn write(
-    groups: &NewGroups<'_>,
-    unpacker: &mut BlockReader<'_>,
+    groups: &GroupParams<'_>,
+    block_reader: &mut BlockReader<'_>,
     config: &Config,
-    progress: Progress<'_>,
-) -> Result<Merged, RestoreError> {
+    progress: ProgressFn<'_>,
+) -> Result<MergeResult, RestoreError> {
     let (env, dir) = (groups.env, &config.data_dir);
-    let term = NewGroups::term_after(unpacker);
+    let term = GroupParams::term_after(block_reader);
     let mut merger = Merger { groups, config, merge: None, quotas: Vec::new() };
-    let mut verified = sift(unpacker, progress, &mut |sifted| merger.take(ShardId::ROOT, sifted))?;
-    while unpacker.next_shard()? {
-        let shard = unpacker.shard();
-        verified.add(sift(unpacker, progress, &mut |sifted| merger.take(shard, sifted))?);
+    let mut verified =
+        sift(block_reader, progress, &mut |stream_part| merger.take(ShardId::ROOT, stream_part))?;
+    while block_reader.next_shard()? {
+        let shard = block_reader.shard();
+        verified
+            .add(sift(block_reader, progress, &mut |stream_part| merger.take(shard, stream_part))?);
     }
     let (keyspace, omissions) = merger.finish().map_err(told)?;
 
@@ -62,12 +64,12 @@ pub(super) async fn write(
     let mark = SnapshotMetadata { index, term, configuration: MembershipConfig::of_one(NODE) };
     new_state::store(env, dir, &*config.cellar, &mark, keyspace).map_err(failed)?;
     fresh_log::write(env, &dir.join("log"), &mark, 0).await.map_err(failed)?;
-    Ok(Merged { verified, index, omissions })
+    Ok(MergeResult { verified, index, omissions })
 }
 
 /// Passes the parts of a backup to a [`Merge`].
 struct Merger<'a> {
-    groups: &'a NewGroups<'a>,
+    groups: &'a GroupParams<'a>,
     config: &'a Config,
     /// `None` until the root group's system records have been read.
     merge: Option<Merge>,
@@ -75,9 +77,9 @@ struct Merger<'a> {
 }
 
 impl Merger<'_> {
-    fn take(&mut self, shard: ShardId, sifted: StreamPart<'_>) -> Result<(), Stream> {
+    fn take(&mut self, shard: ShardId, stream_part: StreamPart<'_>) -> Result<(), Stream> {
         let map = self.groups.map;
-        match sifted {
+        match stream_part {
             StreamPart::System(keyspace) => {
                 let machine = admitted(*keyspace, shard, map)?;
                 match map.owner(shard) {

@@ -14,7 +14,7 @@ use quorate_node::directory::{WORKSHOP, is_recovering};
 use quorate_node::shards::{ShardSplitPhase, directory_of};
 
 use super::{
-    NewCluster, RecoverError, StoredState, Survivor, Tell, open_identity, shards, stored,
+    NewCluster, RecoverError, ReportFn, StoredState, Survivor, open_identity, shards, stored,
     take_place, unusable,
 };
 use crate::owners;
@@ -28,10 +28,10 @@ fn read(
     env: &Env,
     dir: &Path,
     shard: ShardId,
-    tell: Tell<'_>,
+    report_fn: ReportFn<'_>,
 ) -> Result<[StoredState; 2], RecoverError> {
     shards::refuse_directory_of_shard(env, dir)?;
-    let (unfinished, root) = stored(env, dir, tell)?;
+    let (unfinished, root) = stored(env, dir, report_fn)?;
     if unfinished {
         return Err(refused(
             "a recovery of the whole cluster was interrupted; complete that recovery before you \
@@ -39,7 +39,7 @@ fn read(
                 .into(),
         ));
     }
-    let found = shards::read(env, dir, (&root, shard), tell)?;
+    let found = shards::read(env, dir, (&root, shard), report_fn)?;
     Ok([root, found])
 }
 
@@ -100,14 +100,14 @@ pub fn look_at_shard(
     env: &Env,
     dir: &Path,
     shard: u16,
-    tell: Tell<'_>,
+    report_fn: ReportFn<'_>,
 ) -> Result<Survivor, RecoverError> {
-    let states @ [_, found] = &read(env, dir, ShardId(shard), tell)?;
+    let states @ [_, found] = &read(env, dir, ShardId(shard), report_fn)?;
     let notes = check(states, ShardId(shard))
         .err()
         .map(|why| format!("Recovery is not possible yet: {why}."));
     let unfinished = is_recovering(env, &directory_of(dir, ShardId(shard)))?;
-    Ok(Survivor { notes: Vec::from_iter(notes), unfinished, ..found.check(tell)? })
+    Ok(Survivor { notes: Vec::from_iter(notes), unfinished, ..found.check(report_fn)? })
 }
 
 /// Makes the node in `dir` the only member of `shard`. The root group and the other shards are
@@ -119,17 +119,17 @@ pub async fn recover_shard(
     env: &Env,
     dir: &Path,
     shard: u16,
-    tell: Tell<'_>,
+    report_fn: ReportFn<'_>,
 ) -> Result<NewCluster, RecoverError> {
     let below = directory_of(dir, ShardId(shard));
     if is_recovering(env, &below)? {
         let _locked = open_identity(env, dir)?;
         return take_place(env, &below, &below.join(WORKSHOP));
     }
-    let states = read(env, dir, ShardId(shard), tell)?;
+    let states = read(env, dir, ShardId(shard), report_fn)?;
     let (owner, [_root, mut found]) = (check(&states, ShardId(shard))?, states);
     found.machine.settle_shard(&owner).map_err(unusable)?;
     let identity = found.identity.clone();
-    found.renew(env, &below, (identity, false), tell).await?;
+    found.renew(env, &below, (identity, false), report_fn).await?;
     take_place(env, &below, &below.join(WORKSHOP))
 }

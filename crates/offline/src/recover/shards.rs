@@ -26,7 +26,7 @@ use quorate_node::shards::{
     Layout, ShardSplitPhase, SplitDecision, cluster_of_shard, directory_of, shards_in,
 };
 
-use super::{BEFORE, RecoverError, StoredState, Survivor, Tell, stored, take_place, unusable};
+use super::{BEFORE, RecoverError, ReportFn, StoredState, Survivor, stored, take_place, unusable};
 use crate::owners;
 
 /// The staging directory for a shard's new state. Startup ignores it, because the state is valid
@@ -53,10 +53,10 @@ pub(super) fn read(
     env: &Env,
     dir: &Path,
     (root, shard): (&StoredState, ShardId),
-    tell: Tell<'_>,
+    report_fn: ReportFn<'_>,
 ) -> Result<StoredState, RecoverError> {
     let dir = directory_of(dir, shard);
-    let (_, found) = stored(env, &dir, tell)?;
+    let (_, found) = stored(env, &dir, report_fn)?;
     let layout = root.machine.catalog().layout().cloned().unwrap_or_default();
     let plan = layout.split.as_ref().filter(|_| layout.wish != SplitDecision::Adopt);
     let is_given_up = |number| {
@@ -77,7 +77,7 @@ pub(super) fn read(
 }
 
 /// Reads a node's shards, and assigns each key to exactly one of them.
-struct Shards<'a> {
+struct ShardReader<'a> {
     env: &'a Env,
     dir: &'a Path,
     root: &'a StoredState,
@@ -90,7 +90,7 @@ struct Shards<'a> {
     notes: Vec<String>,
 }
 
-impl<'a> Shards<'a> {
+impl<'a> ShardReader<'a> {
     fn of(env: &'a Env, dir: &'a Path, root: &'a StoredState) -> Result<Self, RecoverError> {
         let layout = root.machine.catalog().layout().cloned();
         let has_shards = layout.is_some() || root.identity.shards != 0;
@@ -101,10 +101,13 @@ impl<'a> Shards<'a> {
     }
 
     /// Loads the next usable shard, and returns its state and its new ownership record.
-    fn next(&mut self, tell: Tell<'_>) -> Result<Option<(StoredState, Ownership)>, RecoverError> {
+    fn next(
+        &mut self,
+        report_fn: ReportFn<'_>,
+    ) -> Result<Option<(StoredState, Ownership)>, RecoverError> {
         while let Some(shard) = self.unread.pop() {
-            let checked = read(self.env, self.dir, (self.root, shard), tell)
-                .and_then(|found| found.check(tell).map(|_| found));
+            let checked = read(self.env, self.dir, (self.root, shard), report_fn)
+                .and_then(|found| found.check(report_fn).map(|_| found));
             let why = match checked {
                 Ok(found) => {
                     let owner = self.ownership_of(&found)?;
@@ -221,10 +224,10 @@ pub(super) fn look(
     env: &Env,
     dir: &Path,
     (root, mut survivor): (&StoredState, Survivor),
-    tell: Tell<'_>,
+    report_fn: ReportFn<'_>,
 ) -> Result<Survivor, RecoverError> {
-    let mut shards = Shards::of(env, dir, root)?;
-    while let Some((found, _)) = shards.next(tell)? {
+    let mut shards = ShardReader::of(env, dir, root)?;
+    while let Some((found, _)) = shards.next(report_fn)? {
         survivor.shards.insert(0, found.describe());
     }
     let missing = shards.map()?.err().unwrap_or_default();
@@ -237,12 +240,12 @@ pub(super) async fn prepare(
     env: &Env,
     dir: &Path,
     (root, new): (&StoredState, &Identity),
-    tell: Tell<'_>,
+    report_fn: ReportFn<'_>,
 ) -> Result<ShardMap, RecoverError> {
-    let mut shards = Shards::of(env, dir, root)?;
+    let mut shards = ShardReader::of(env, dir, root)?;
     let count = u16::try_from(shards.unread.len()).unwrap_or(u16::MAX);
     let member = Member { name: new.name.clone(), instance: new.instance, ..Member::default() };
-    while let Some((mut found, mut owner)) = shards.next(tell)? {
+    while let Some((mut found, mut owner)) = shards.next(report_fn)? {
         let shard = ShardId(found.identity.shard);
         let ((index, term), workshop) = (found.jump(), directory_of(dir, shard).join(WORKSHOP));
         let mark = SnapshotMetadata { index, term, configuration: MembershipConfig::of_one(NODE) };
@@ -258,7 +261,7 @@ pub(super) async fn prepare(
             .machine
             .bootstrap_beyond(index, NODE, &member, env.clock.wall_ms())
             .map_err(unusable)?;
-        found.write(env, &workshop, (&mark, new.engine, count), tell).await?;
+        found.write(env, &workshop, (&mark, new.engine, count), report_fn).await?;
         let cluster = cluster_of_shard(new.cluster, shard);
         Identity { cluster, node: NODE, ..new.of_shard(shard) }.save(&*env.disk, &workshop)?;
     }

@@ -18,7 +18,7 @@ use crate::blocked::StallReason;
 use crate::calls::CommandStatsIndex;
 use crate::commands::help;
 use crate::decode::integer;
-use crate::replies::{CommandKind, PendingResponseHandling};
+use crate::replies::{CommandKind, ResponseAction};
 use crate::session::Session;
 use crate::words::{is, shown};
 
@@ -141,7 +141,7 @@ impl Session {
         change: &OwnedArgs,
     ) {
         self.change_users(CommandId::AclPut, change);
-        self.replies.await_other(PendingResponseHandling::User { of, request, muted: self.muted });
+        self.replies.await_other(ResponseAction::User { of, request, muted: self.muted });
     }
 
     fn delete_users(&mut self, of: CommandStatsIndex, args: Args<'_>) {
@@ -160,7 +160,7 @@ impl Session {
             Err(error) => return self.answer(&Err(error)),
         };
         self.change_users(CommandId::AclDelete, &words);
-        self.replies.await_other(PendingResponseHandling::Change { of, record, muted: self.muted });
+        self.replies.await_other(ResponseAction::Change { of, record, muted: self.muted });
     }
 
     fn change_users(&mut self, id: CommandId, words: &OwnedArgs) {

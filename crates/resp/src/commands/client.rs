@@ -149,11 +149,14 @@ impl Session {
             Some(_) => return Err(Reply::syntax()),
         }
         let now = self.server.env.clock.now();
-        let (sight, own) = (
-            crate::diagnostics::sight::DiagnosticsViewPermissions::of(&self.access),
-            self.access.name(),
-        );
-        Ok(text(profiles.iter().map(|it| sight.client_line(it.line(now), &own) + "\n").collect()))
+        let (view_permissions, own) =
+            (crate::diagnostics::sight::ViewPermissions::of(&self.access), self.access.name());
+        Ok(text(
+            profiles
+                .iter()
+                .map(|it| view_permissions.client_line(it.line(now), &own) + "\n")
+                .collect(),
+        ))
     }
 
     /// Runs CLIENT KILL, and replies when the connection threads have closed the killed

@@ -12,7 +12,7 @@ use crate::calls::CommandStatsIndex;
 use crate::commands::help::help;
 use crate::commands::role::host_and_port;
 use crate::commands::text;
-use crate::replies::{CommandKind, PendingResponseHandling};
+use crate::replies::{CommandKind, ResponseAction};
 use crate::server::PerThreadServer;
 use crate::session::Session;
 use crate::words::{is, shown};
@@ -96,7 +96,7 @@ impl Session {
         let asked = OwnedArgs::new([spec.name.as_bytes()].into_iter().chain(args.iter_from(2)));
         self.submit(spec, asked.as_args());
         if self.muted {
-            self.replies.await_other(PendingResponseHandling::Dropped(of));
+            self.replies.await_other(ResponseAction::Dropped(of));
         } else {
             self.replies.await_answer(of, CommandKind::List);
         }

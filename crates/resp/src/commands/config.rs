@@ -10,7 +10,7 @@ use crate::blocked::StallReason;
 use crate::calls::CommandStatsIndex;
 use crate::commands::help;
 use crate::commands::role::{host_and_port, leading};
-use crate::replies::PendingResponseHandling;
+use crate::replies::ResponseAction;
 use crate::session::Session;
 use crate::settings;
 use crate::words::{fits_name, is, shown};
@@ -104,7 +104,7 @@ impl Session {
         args: &OwnedArgs,
     ) {
         self.submit(spec, args.as_args());
-        self.replies.await_other(PendingResponseHandling::Change { of, record, muted: self.muted });
+        self.replies.await_other(ResponseAction::Change { of, record, muted: self.muted });
         // Order matters: block later commands until the node responds, because the next command may
         // read the setting.
         self.blocked = StallReason::Answers;

@@ -13,7 +13,7 @@ use quorate_api::{
 
 use crate::blocked::StallReason;
 use crate::calls::CommandStatsIndex;
-use crate::replies::{CommandKind, PendingResponseHandling};
+use crate::replies::{CommandKind, ResponseAction};
 use crate::session::Session;
 
 /// Returns true if the flush must be resubmitted without the transaction: either a watched key had
@@ -45,11 +45,7 @@ impl Session {
         }
         let watches = self.watches.of_absent();
         self.node.transact(Transaction { watches, calls, idempotency: None });
-        self.replies.await_other(PendingResponseHandling::Flush {
-            of,
-            call: flush,
-            muted: self.muted,
-        });
+        self.replies.await_other(ResponseAction::Flush { of, call: flush, muted: self.muted });
         // Order matters: block later commands until the node responds, because the next EXEC needs
         // the new revisions of the watched keys.
         self.blocked = StallReason::Answers;
@@ -70,7 +66,7 @@ impl Session {
                 let args = args.as_args();
                 self.node.submit(Call { spec, db, args, consistency, idempotency: None });
                 if self.muted {
-                    self.replies.await_other(PendingResponseHandling::Dropped(of));
+                    self.replies.await_other(ResponseAction::Dropped(of));
                 } else {
                     self.replies.await_answer(of, CommandKind::Write);
                 }

@@ -24,7 +24,7 @@ use crate::commands::save::{ChangeCounts, SaveStatus};
 use crate::commands::sentinel::summary;
 use crate::commands::text;
 use crate::denials::DenialReason;
-use crate::diagnostics::sight::{DiagnosticsViewPermissions, SensitiveDataCategory};
+use crate::diagnostics::sight::{DataCategory, ViewPermissions};
 use crate::session::Session;
 use crate::stats::Stats;
 use crate::words::is;
@@ -39,10 +39,10 @@ struct InfoData<'a> {
 }
 
 /// Writes a section's lines.
-type InfoSectionWriterFn = fn(&InfoData<'_>, &mut InfoLines);
+type SectionWriter = fn(&InfoData<'_>, &mut InfoLines);
 
 /// The sections in their order. By default INFO shows all except [`ON_REQUEST`].
-const SECTIONS: [(&str, InfoSectionWriterFn); 18] = [
+const SECTIONS: [(&str, SectionWriter); 18] = [
     ("Server", server),
     ("Clients", clients),
     ("Memory", memory),
@@ -569,8 +569,7 @@ fn members(lines: &mut InfoLines, status: &Status) {
 
 /// Writes every metric of the `/metrics` endpoint. The samples of a labelled metric are numbered.
 fn metrics(facts: &InfoData<'_>, lines: &mut InfoLines) {
-    let shows_users =
-        DiagnosticsViewPermissions::of(&facts.session.access).has(SensitiveDataCategory::Users);
+    let shows_users = ViewPermissions::of(&facts.session.access).has(DataCategory::Users);
     for Metric { name, samples, of_shards, .. } in facts.session.server.api().figures().all() {
         for (at, (labels, value)) in samples.iter().chain(of_shards).enumerate() {
             if !shows_users && labels.iter().any(|(label, _)| *label == "user") {

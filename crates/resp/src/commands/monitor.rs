@@ -4,7 +4,7 @@ use quorate_api::limits::UNREAD_BYTES_FREE;
 use quorate_api::{CommandId, OwnedArgs, Reply, command};
 
 use crate::diagnostics::monitors::MONITORS_MAX;
-use crate::diagnostics::sight::DiagnosticsViewPermissions;
+use crate::diagnostics::sight::ViewPermissions;
 use crate::session::{DispatchResult, Session};
 
 impl Session {
@@ -19,7 +19,7 @@ impl Session {
                 .shared
                 .diagnostics
                 .monitors
-                .add(&self.profile, DiagnosticsViewPermissions::of(&self.access));
+                .add(&self.profile, ViewPermissions::of(&self.access));
         }
         self.reply(match self.feed {
             Some(_) => Reply::Ok,
@@ -47,7 +47,7 @@ impl Session {
             || self
                 .feed
                 .as_ref()
-                .is_some_and(|it| it.sight != DiagnosticsViewPermissions::of(&self.access))
+                .is_some_and(|it| it.view_permissions != ViewPermissions::of(&self.access))
         {
             // The user's permissions have changed since MONITOR started, so close the connection.
             (self.feed, self.ending) = (None, true);

@@ -6,7 +6,7 @@ use quorate_api::{Args, Spec};
 
 use crate::blocked::StallReason;
 use crate::calls::CommandStatsIndex;
-use crate::replies::{CommandKind, PendingResponseHandling};
+use crate::replies::{CommandKind, ResponseAction};
 use crate::session::Session;
 
 impl Session {
@@ -14,7 +14,7 @@ impl Session {
         let restricted = self.access.restrict_search(spec, args);
         self.submit(spec, restricted.as_args());
         if self.muted {
-            self.replies.await_other(PendingResponseHandling::Dropped(of));
+            self.replies.await_other(ResponseAction::Dropped(of));
         } else {
             self.replies.await_answer(
                 of,

@@ -11,7 +11,7 @@ use quorate_api::{Args, Reply};
 use crate::commands::{help, named, number};
 use crate::decode::integer;
 use crate::diagnostics::REDACTED;
-use crate::diagnostics::sight::{DiagnosticsViewPermissions, SensitiveDataCategory};
+use crate::diagnostics::sight::{DataCategory, ViewPermissions};
 use crate::diagnostics::slow_log::SlowLogEntry;
 use crate::error;
 use crate::session::Session;
@@ -34,14 +34,14 @@ fn count(container: &str, args: Args<'_>, options: usize) -> Result<usize, Reply
     }
 }
 
-fn slow_entry(sight: DiagnosticsViewPermissions, id: u64, entry: &SlowLogEntry) -> Vec<Reply> {
+fn slow_entry(view_permissions: ViewPermissions, id: u64, entry: &SlowLogEntry) -> Vec<Reply> {
     let SlowLogEntry { at_s, took, spec, words, addr, name, .. } = entry;
     let mut words: Vec<_> = words.iter().cloned().map(Reply::Bulk).collect();
-    if !sight.has_arguments_of(spec) && words.len() > 1 {
+    if !view_permissions.has_arguments_of(spec) && words.len() > 1 {
         words.splice(1.., [Reply::bulk(REDACTED)]);
     }
-    let name = if sight.has(SensitiveDataCategory::Clients) { name } else { "" };
-    let [addr, name] = [sight.addr(addr), name].map(|text| Reply::bulk(text.as_bytes()));
+    let name = if view_permissions.has(DataCategory::Clients) { name } else { "" };
+    let [addr, name] = [view_permissions.addr(addr), name].map(|text| Reply::bulk(text.as_bytes()));
     let words = Reply::Array(words);
     vec![number(id), number(*at_s), number(took.as_micros()), words, addr, name]
 }
@@ -53,9 +53,9 @@ impl Session {
         Ok(if is(args.at(1), "GET") {
             let with_execution = is(args.at(3), "WITHEXECUTION");
             let entries = log.latest(count("slowlog", args, with_execution.into())?);
-            let sight = DiagnosticsViewPermissions::of(&self.access);
+            let view_permissions = ViewPermissions::of(&self.access);
             let reply = |(id, entry): &(u64, SlowLogEntry)| {
-                let mut fields = slow_entry(sight, *id, entry);
+                let mut fields = slow_entry(view_permissions, *id, entry);
                 fields.extend(with_execution.then(|| number(entry.executed.as_micros())));
                 Reply::Array(fields)
             };

@@ -13,7 +13,7 @@ use crate::blocked::StallReason;
 use crate::calls::CommandStatsIndex;
 use crate::commands::pubsub::subscribes;
 use crate::error;
-use crate::replies::{CommandKind, PendingResponseHandling};
+use crate::replies::{CommandKind, ResponseAction};
 use crate::session::{DispatchResult, Session};
 use crate::transaction::QueuedTransaction;
 use crate::translated::import;
@@ -126,7 +126,7 @@ impl Session {
             // (SELECT), but only if it commits.
             self.blocked = StallReason::Answers;
         }
-        self.replies.await_other(PendingResponseHandling::Multi { splice, due, muted });
+        self.replies.await_other(ResponseAction::Multi { splice, due, muted });
     }
 
     /// Submits a separate check of the watched keys for each hash slot but one (up to a limit), and
@@ -149,7 +149,7 @@ impl Session {
                 self.tap_transaction(&check);
             }
             self.node.transact(check);
-            self.replies.await_other(PendingResponseHandling::WatchCheck);
+            self.replies.await_other(ResponseAction::WatchCheck);
         }
         groups.flatten().collect()
     }
@@ -188,7 +188,7 @@ impl Session {
         let consistency = Consistency::Linearizable;
         self.node.submit(Call { spec, db: self.db, args, consistency, idempotency: None });
         let keys = args.iter_from(1).map(Bytes::copy_from_slice).collect();
-        self.replies.await_other(PendingResponseHandling::Revisions {
+        self.replies.await_other(ResponseAction::Revisions {
             db: self.db,
             keys,
             muted: self.muted,

@@ -38,8 +38,8 @@ const STORM_TIME: Duration = Duration::from_secs(1);
 const DOUBTFUL_WAIT: Duration = Duration::from_secs(1);
 
 /// The state of a client that has stopped sending while some of its commands awaited replies.
-pub(super) struct HalfClosedClientTracker {
-    state: HalfClosedClientState,
+pub(super) struct HalfCloseTracker {
+    state: HalfCloseState,
     since: Mono,
     /// The number of responses that the connection had received from the node when the input ended.
     taken: u64,
@@ -58,7 +58,7 @@ pub(super) struct HalfClosedClientTracker {
 /// | `Doubtful` | clients are timing out, and this client has waited long enough | `Withdrawn` |
 /// | `Doubtful`, `Withdrawn` | the last reply is sent, and it was late | `AwaitingReset` |
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum HalfClosedClientState {
+enum HalfCloseState {
     /// The client stopped sending after a period of inactivity, so it is assumed to have timed out.
     /// The connection cancels the client's queued writes.
     GaveUp,
@@ -111,7 +111,7 @@ impl Connection {
     fn has_no_writes_left(&self) -> bool {
         let session = &self.session;
         let is_cancelled =
-            self.departure.as_ref().is_some_and(|it| it.state != HalfClosedClientState::Doubtful);
+            self.half_close.as_ref().is_some_and(|it| it.state != HalfCloseState::Doubtful);
         if is_cancelled || session.is_sending_file() {
             return true;
         }
@@ -145,20 +145,19 @@ impl Connection {
         let taken = session.replies.taken;
         let state = if self.is_drained && !is_active && silence >= SILENCE_MIN {
             self.record_departure();
-            HalfClosedClientState::GaveUp
+            HalfCloseState::GaveUp
         } else if was_queued && self.are_clients_timing_out() {
-            HalfClosedClientState::Withdrawn
+            HalfCloseState::Withdrawn
         } else {
-            HalfClosedClientState::Doubtful
+            HalfCloseState::Doubtful
         };
-        if state != HalfClosedClientState::Doubtful {
+        if state != HalfCloseState::Doubtful {
             self.session.node.withdraw();
         }
         let timer = self.server.env.clock.sleep(SILENCE_MIN);
         let has_waited = silence >= WAIT_MIN;
-        let tracker =
-            HalfClosedClientTracker { state, since: now, taken, was_queued, has_waited, timer };
-        self.departure = Some(Box::new(tracker));
+        let tracker = HalfCloseTracker { state, since: now, taken, was_queued, has_waited, timer };
+        self.half_close = Some(Box::new(tracker));
     }
 
     /// Informs the buffer pool if the client gave up while this connection was waiting for memory.
@@ -188,37 +187,37 @@ impl Connection {
         if self.is_broken && self.has_no_writes_left() {
             return Poll::Ready(());
         }
-        if self.departure.is_none() { Poll::Pending } else { self.poll_verdict(cx) }
+        if self.half_close.is_none() { Poll::Pending } else { self.poll_verdict(cx) }
     }
 
     #[cold]
     fn poll_verdict(&mut self, cx: &mut Context<'_>) -> Poll<()> {
         let is_storm = self.are_clients_timing_out();
         let clock = &self.server.env.clock;
-        let Some(departure) = &mut self.departure else { return Poll::Pending };
+        let Some(half_close) = &mut self.half_close else { return Poll::Pending };
         // Check only until the node's next response arrives. After that reply, a closed socket
         // resets the connection, and the next write fails.
-        while departure.taken == self.session.replies.taken {
-            ready!(departure.timer.as_mut().poll(cx));
-            departure.timer = clock.sleep(SILENCE_MIN);
+        while half_close.taken == self.session.replies.taken {
+            ready!(half_close.timer.as_mut().poll(cx));
+            half_close.timer = clock.sleep(SILENCE_MIN);
             if self.session.replies.awaits_long_read() {
                 // An interactive search is often abandoned at once, and would delay other searches.
                 let is_abandoned_search = self.session.replies.awaits_only_a_search()
                     && self.input.unread().is_empty()
-                    && clock.now().since(departure.since) >= DOUBTFUL_WAIT;
-                if departure.state == HalfClosedClientState::GaveUp || is_abandoned_search {
+                    && clock.now().since(half_close.since) >= DOUBTFUL_WAIT;
+                if half_close.state == HalfCloseState::GaveUp || is_abandoned_search {
                     return Poll::Ready(());
                 }
                 continue;
             }
             let is_overdue =
-                departure.was_queued || clock.now().since(departure.since) >= DOUBTFUL_WAIT;
-            if departure.state == HalfClosedClientState::Doubtful && is_storm && is_overdue {
-                departure.state = HalfClosedClientState::Withdrawn;
+                half_close.was_queued || clock.now().since(half_close.since) >= DOUBTFUL_WAIT;
+            if half_close.state == HalfCloseState::Doubtful && is_storm && is_overdue {
+                half_close.state = HalfCloseState::Withdrawn;
             }
             // Repeat the cancellation of the queued writes, because the node ignores a cancellation
             // while no other client is waiting.
-            if departure.state != HalfClosedClientState::Doubtful {
+            if half_close.state != HalfCloseState::Doubtful {
                 self.session.node.withdraw();
             }
         }
@@ -229,27 +228,26 @@ impl Connection {
     /// the client had timed out. This must precede the socket's shutdown, which would look like a
     /// reset.
     pub(super) fn poll_reset(&mut self, cx: &mut Context<'_>) -> Poll<()> {
-        let Some(departure) = &mut self.departure else { return Poll::Ready(()) };
+        let Some(half_close) = &mut self.half_close else { return Poll::Ready(()) };
         let clock = &self.server.env.clock;
-        let is_slow = clock.now().since(departure.since) >= SILENCE_MIN;
-        let was_late = departure.was_queued || (departure.has_waited && is_slow && !self.is_broken);
-        if matches!(
-            departure.state,
-            HalfClosedClientState::Doubtful | HalfClosedClientState::Withdrawn
-        ) && was_late
+        let is_slow = clock.now().since(half_close.since) >= SILENCE_MIN;
+        let was_late =
+            half_close.was_queued || (half_close.has_waited && is_slow && !self.is_broken);
+        if matches!(half_close.state, HalfCloseState::Doubtful | HalfCloseState::Withdrawn)
+            && was_late
         {
-            departure.state = HalfClosedClientState::AwaitingReset;
-            departure.timer = clock.sleep(RESET_TIMEOUT);
+            half_close.state = HalfCloseState::AwaitingReset;
+            half_close.timer = clock.sleep(RESET_TIMEOUT);
         }
-        if departure.state == HalfClosedClientState::AwaitingReset {
+        if half_close.state == HalfCloseState::AwaitingReset {
             if self.stream.peer_state() != PeerState::Reset {
-                ready!(departure.timer.as_mut().poll(cx));
+                ready!(half_close.timer.as_mut().poll(cx));
             }
             if self.stream.peer_state() == PeerState::Reset {
                 self.record_departure();
             }
         }
-        self.departure = None;
+        self.half_close = None;
         Poll::Ready(())
     }
 }

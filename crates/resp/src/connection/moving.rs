@@ -11,7 +11,7 @@ use crate::access::AuthUser;
 use crate::buffers::BufferAccounting;
 use crate::commands::sync::state::SyncOptions;
 use crate::decode::Decoder;
-use crate::fronts::placement::ThreadMigrationHeuristic;
+use crate::fronts::placement::MigrationPolicy;
 use crate::input::{InputBuffer, MigratingInputBuffer};
 use crate::output::MigratingOutputBuffer;
 use crate::registry::ClientInfo;
@@ -38,7 +38,7 @@ pub(crate) struct MigratingConnection {
     watches: WatchedKeys,
     transaction_bytes: usize,
     sync_options: SyncOptions,
-    placement: ThreadMigrationHeuristic,
+    placement: MigrationPolicy,
 }
 
 impl Connection {

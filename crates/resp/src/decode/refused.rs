@@ -19,7 +19,7 @@ pub enum ExceededLimit {
 
 /// The progress of discarding a command.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct OversizedCommandDiscard {
+pub(super) struct DiscardProgress {
     why: ExceededLimit,
     /// The number of bytes to discard before the next argument's header.
     left: usize,
@@ -32,7 +32,7 @@ impl Decoder {
     pub(super) fn refuse(&mut self, why: ExceededLimit) {
         if self.missing > 0 && self.refused.is_none() {
             self.refused =
-                Some(OversizedCommandDiscard { why, left: std::mem::take(&mut self.at), bytes: 0 });
+                Some(DiscardProgress { why, left: std::mem::take(&mut self.at), bytes: 0 });
         }
     }
 

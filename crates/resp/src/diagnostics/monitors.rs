@@ -6,7 +6,7 @@ use std::sync::{Arc, Weak};
 use parking_lot::Mutex;
 use quorate_api::{Args, Spec};
 
-use super::sight::DiagnosticsViewPermissions;
+use super::sight::ViewPermissions;
 use super::{REDACTED, secrets_from};
 use crate::atomic::ThreadSafeCell;
 use crate::registry::ClientInfo;
@@ -22,7 +22,7 @@ const LINE_BYTES_MAX: usize = 4096;
 #[derive(Debug)]
 pub(crate) struct MonitorFeed {
     profile: Arc<ClientInfo>,
-    pub(crate) sight: DiagnosticsViewPermissions,
+    pub(crate) view_permissions: ViewPermissions,
     pub(crate) lines: Mutex<Vec<u8>>,
 }
 
@@ -49,14 +49,14 @@ impl MonitorRegistry {
     pub(crate) fn add(
         &self,
         profile: &Arc<ClientInfo>,
-        sight: DiagnosticsViewPermissions,
+        view_permissions: ViewPermissions,
     ) -> Option<Arc<MonitorFeed>> {
         let mut feeds = self.feeds.lock();
         feeds.retain(|feed| feed.strong_count() > 0);
         (feeds.len() < MONITORS_MAX).then(|| {
             let feed = Arc::new(MonitorFeed {
                 profile: Arc::clone(profile),
-                sight,
+                view_permissions,
                 lines: Mutex::default(),
             });
             profile.is_monitor.set(true);
@@ -86,7 +86,7 @@ impl MonitorRegistry {
                 closed += 1;
                 return false;
             }
-            lines.extend_from_slice(&line(wall_us, client, (spec, args), feed.sight));
+            lines.extend_from_slice(&line(wall_us, client, (spec, args), feed.view_permissions));
             feed.profile.wake();
             true
         });
@@ -99,11 +99,13 @@ fn line(
     wall_us: u64,
     client: &ClientInfo,
     (spec, args): (&Spec, Args<'_>),
-    sight: DiagnosticsViewPermissions,
+    view_permissions: ViewPermissions,
 ) -> Vec<u8> {
     let (seconds, us, db) = (wall_us / 1_000_000, wall_us % 1_000_000, client.db.get());
-    let mut line = format!("+{seconds}.{us:06} [{db} {}]", sight.addr(&client.addr)).into_bytes();
-    let secrets_from = if sight.has_arguments_of(spec) { secrets_from(spec.id, args) } else { 1 };
+    let mut line =
+        format!("+{seconds}.{us:06} [{db} {}]", view_permissions.addr(&client.addr)).into_bytes();
+    let secrets_from =
+        if view_permissions.has_arguments_of(spec) { secrets_from(spec.id, args) } else { 1 };
     for (at, word) in args.iter_from(0).enumerate() {
         let space = LINE_BYTES_MAX.saturating_sub(line.len());
         line.extend(b" \"");

@@ -26,7 +26,7 @@ pub(crate) const HIDDEN_ADDR: &str = "?:0";
 
 /// A category of information that diagnostics can reveal about the activity of all users.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum SensitiveDataCategory {
+pub(crate) enum DataCategory {
     /// Key names together with their values, as they appear in command arguments.
     Keys,
     VersionedKeys,
@@ -41,58 +41,57 @@ pub(crate) enum SensitiveDataCategory {
 }
 
 /// The set of information categories that a user may see, with one bit for each
-/// `SensitiveDataCategory`.
+/// `DataCategory`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct DiagnosticsViewPermissions(u16);
+pub(crate) struct ViewPermissions(u16);
 
-impl DiagnosticsViewPermissions {
+impl ViewPermissions {
     pub(crate) fn of(access: &AuthState) -> Self {
         let may = |id, args: OwnedArgs| {
             access.is_known() && access.denial(command::spec(id), args.as_args()).is_none()
         };
         let runs = |id, word| may(id, OwnedArgs::new([command::spec(id).name, word, "*"]));
         let kinds = [
-            (SensitiveDataCategory::Keys, access.reads_all_keys()),
+            (DataCategory::Keys, access.reads_all_keys()),
             (
-                SensitiveDataCategory::VersionedKeys,
+                DataCategory::VersionedKeys,
                 may(Id::VkvRange, RangeRequest::new(KeyRange::all()).args()),
             ),
-            (SensitiveDataCategory::Channels, access.hears_all_channels()),
-            (SensitiveDataCategory::ChannelNames, runs(Id::Pubsub, "CHANNELS")),
-            (SensitiveDataCategory::Users, runs(Id::Acl, "USERS") || runs(Id::Acl, "LIST")),
-            (SensitiveDataCategory::Clients, runs(Id::Client, "LIST")),
-            (SensitiveDataCategory::Settings, runs(Id::Config, "GET")),
-            (SensitiveDataCategory::Functions, runs(Id::Function, "LIST")),
+            (DataCategory::Channels, access.hears_all_channels()),
+            (DataCategory::ChannelNames, runs(Id::Pubsub, "CHANNELS")),
+            (DataCategory::Users, runs(Id::Acl, "USERS") || runs(Id::Acl, "LIST")),
+            (DataCategory::Clients, runs(Id::Client, "LIST")),
+            (DataCategory::Settings, runs(Id::Config, "GET")),
+            (DataCategory::Functions, runs(Id::Function, "LIST")),
         ];
         Self(kinds.into_iter().map(|(kind, sees)| u16::from(sees) << kind as u8).sum())
     }
 
-    pub(crate) fn has(self, kind: SensitiveDataCategory) -> bool {
+    pub(crate) fn has(self, kind: DataCategory) -> bool {
         self.0 & (1 << kind as u8) != 0
     }
 
     /// Returns true if the user may see the arguments of another client's command. Any argument may
     /// be a key or a value.
     pub(crate) fn has_arguments_of(self, spec: &Spec) -> bool {
-        self.has(SensitiveDataCategory::Keys)
+        self.has(DataCategory::Keys)
             && match (spec.family, spec.id) {
-                (Family::Versioned, _) => self.has(SensitiveDataCategory::VersionedKeys),
-                (Family::PubSub, _) => self.has(SensitiveDataCategory::Channels),
-                (_, Id::Acl) => self.has(SensitiveDataCategory::Users),
+                (Family::Versioned, _) => self.has(DataCategory::VersionedKeys),
+                (Family::PubSub, _) => self.has(DataCategory::Channels),
+                (_, Id::Acl) => self.has(DataCategory::Users),
                 // The viewer must be allowed to see user names too, as CLIENT KILL may name a user.
                 (_, Id::Client | Id::Hello) => {
-                    self.has(SensitiveDataCategory::Clients)
-                        && self.has(SensitiveDataCategory::Users)
+                    self.has(DataCategory::Clients) && self.has(DataCategory::Users)
                 }
-                (_, Id::Config) => self.has(SensitiveDataCategory::Settings),
-                (_, Id::Function) => self.has(SensitiveDataCategory::Functions),
+                (_, Id::Config) => self.has(DataCategory::Settings),
+                (_, Id::Function) => self.has(DataCategory::Functions),
                 _ => true,
             }
     }
 
     /// Returns another client's address, or a placeholder if the user may not see it.
     pub(crate) fn addr(self, addr: &str) -> &str {
-        if self.has(SensitiveDataCategory::Clients) { addr } else { HIDDEN_ADDR }
+        if self.has(DataCategory::Clients) { addr } else { HIDDEN_ADDR }
     }
 
     /// Redacts the user name in a line of CLIENT LIST, unless the name is the viewer's `own` or the
@@ -100,7 +99,7 @@ impl DiagnosticsViewPermissions {
     pub(crate) fn client_line(self, line: String, own: &[u8]) -> String {
         let Some((before, rest)) = line.split_once(" user=") else { return line };
         let (user, after) = rest.split_once(' ').unwrap_or((rest, ""));
-        if self.has(SensitiveDataCategory::Users) || user.as_bytes() == own {
+        if self.has(DataCategory::Users) || user.as_bytes() == own {
             return line;
         }
         format!("{before} user=(redacted) {after}")

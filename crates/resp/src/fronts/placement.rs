@@ -24,20 +24,20 @@ const SHORT_STAY: u32 = 1024;
 const ENDLESS_PIPELINE: u32 = 16 * 1024;
 
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct ThreadMigrationHeuristic {
+pub(crate) struct MigrationPolicy {
     /// The number of consecutive commands on the current thread that a connection thread could
     /// execute.
     streak: u32,
     threshold: u32,
 }
 
-impl Default for ThreadMigrationHeuristic {
+impl Default for MigrationPolicy {
     fn default() -> Self {
         Self { streak: 0, threshold: THRESHOLD_MIN }
     }
 }
 
-impl ThreadMigrationHeuristic {
+impl MigrationPolicy {
     /// Returns the heuristic's state for a connection that has just moved to another thread. A
     /// quick return to the main thread doubles the number of commands required for the next move.
     pub(crate) fn moved(self, is_to_front: bool) -> Self {
@@ -72,7 +72,7 @@ impl Session {
     #[inline]
     pub(crate) fn moves_before(&mut self, command: Option<&Spec>) -> bool {
         let is_eligible = command.is_some_and(runs_on_front) && self.server.pause.get().is_none();
-        let ThreadMigrationHeuristic { streak, threshold } = self.placement;
+        let MigrationPolicy { streak, threshold } = self.placement;
         let moves = match self.server.thread {
             ThreadRole::Front { .. } => !is_eligible || self.profile.is_redirect_target.get(),
             ThreadRole::Main(_) => {
@@ -159,16 +159,12 @@ mod tests {
 
     #[test]
     fn short_stays_raise_the_threshold_up_to_a_limit_and_a_long_stay_resets_it() {
-        let mut placement = ThreadMigrationHeuristic::default();
+        let mut placement = MigrationPolicy::default();
         for expected in [128, 256, 512, 1024, 2048, 4096, 4096] {
             placement =
-                ThreadMigrationHeuristic { streak: SHORT_STAY - 1, ..placement.moved(true) }
-                    .moved(false);
+                MigrationPolicy { streak: SHORT_STAY - 1, ..placement.moved(true) }.moved(false);
             assert_eq!(placement.threshold, expected);
         }
-        assert_eq!(
-            ThreadMigrationHeuristic { streak: SHORT_STAY, ..placement }.moved(false).threshold,
-            64
-        );
+        assert_eq!(MigrationPolicy { streak: SHORT_STAY, ..placement }.moved(false).threshold, 64);
     }
 }

@@ -28,14 +28,14 @@ impl PerThreadServer {
     /// before waking any connection.
     pub(crate) fn publish_controls(&self) {
         assert!(!self.is_front(), "only the main thread changes users and settings");
-        self.shared.controls.send_modify(|controls| {
-            *controls = MainThreadSnapshot {
+        self.shared.main_snapshot.send_modify(|main_snapshot| {
+            *main_snapshot = MainThreadSnapshot {
                 users: self.users(),
                 users_version: self.users_version.get(),
                 pause: self.pause.get(),
                 is_draining: self.draining.get(),
                 lets_go: self.lets_go.get(),
-                resets: controls.resets,
+                resets: main_snapshot.resets,
             };
         });
     }
@@ -43,10 +43,10 @@ impl PerThreadServer {
     /// On a connection thread, applies the latest [`MainThreadSnapshot`].
     #[inline]
     pub(crate) fn follow_controls(&self) {
-        let ThreadRole::Front { changes, controls, .. } = &self.thread else { return };
+        let ThreadRole::Front { changes, main_snapshot, .. } = &self.thread else { return };
         if matches!(changes.borrow().has_changed(), Ok(true)) {
             let new = changes.borrow_mut().borrow_and_update().clone();
-            self.apply_controls(&mut controls.borrow_mut(), new);
+            self.apply_controls(&mut main_snapshot.borrow_mut(), new);
         }
     }
 
@@ -89,6 +89,6 @@ impl PerThreadServer {
         self.counters.reset(&self.api().status());
         let reported = self.shared.front_counters.lock();
         reported.clear();
-        self.shared.controls.send_modify(|controls| controls.resets += 1);
+        self.shared.main_snapshot.send_modify(|main_snapshot| main_snapshot.resets += 1);
     }
 }

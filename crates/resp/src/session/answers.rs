@@ -14,7 +14,7 @@ use crate::calls::CommandStatsIndex;
 use crate::encode::{self, Protocol};
 use crate::large::MapEncoding;
 use crate::output::PIECE_BYTES;
-use crate::replies::{CommandKind, NextReplyKind, PendingResponseHandling};
+use crate::replies::{CommandKind, NextReplyKind, ResponseAction};
 use crate::transaction::ExecReplyMerger;
 use crate::translated;
 
@@ -106,43 +106,43 @@ impl Session {
     }
 
     /// Handles one response from the node, as `awaited` specifies.
-    fn take_answer(&mut self, awaited: PendingResponseHandling, answer: Answer) {
+    fn take_answer(&mut self, awaited: ResponseAction, answer: Answer) {
         match awaited {
-            PendingResponseHandling::Sent(of, due) => {
+            ResponseAction::Sent(of, due) => {
                 self.meter.answered(of);
                 self.send_shaped(of, answer, due);
             }
-            PendingResponseHandling::Dropped(of) => {
+            ResponseAction::Dropped(of) => {
                 self.meter.answered(of);
                 self.count(Some(of), &answer);
                 self.forget(answer);
             }
-            PendingResponseHandling::Revisions { db, keys, muted } => {
+            ResponseAction::Revisions { db, keys, muted } => {
                 self.muted = muted;
                 let of = CommandStatsIndex::command(command::spec(Id::Watch));
                 self.meter.answered(of);
                 let answer = self.watched(db, keys, answer);
                 self.deliver(of, answer, CommandKind::Write);
             }
-            PendingResponseHandling::Flush { of, call, muted } => {
+            ResponseAction::Flush { of, call, muted } => {
                 self.muted = muted;
                 self.flushed(of, &call, answer);
             }
-            PendingResponseHandling::User { of, request, muted } => {
+            ResponseAction::User { of, request, muted } => {
                 self.muted = muted;
                 self.user_set(of, request, answer);
             }
-            PendingResponseHandling::Change { of, record, muted } => {
+            ResponseAction::Change { of, record, muted } => {
                 record.end(Outcome::of(&answer));
                 self.muted = muted;
                 self.meter.answered(of);
                 self.deliver(of, answer, CommandKind::Write);
             }
-            PendingResponseHandling::Waiting { of, due, muted } => {
+            ResponseAction::Waiting { of, due, muted } => {
                 self.muted = muted;
                 self.end_waiting(of, due, answer);
             }
-            PendingResponseHandling::Translated { of, finish, due, muted } => {
+            ResponseAction::Translated { of, finish, due, muted } => {
                 // Use this command's CLIENT REPLY state only temporarily, because `self.muted` may
                 // already belong to a later command.
                 let muted_now = std::mem::replace(&mut self.muted, muted);
@@ -152,12 +152,12 @@ impl Session {
                 self.deliver(of, answer, due);
                 self.muted = muted_now;
             }
-            PendingResponseHandling::WatchCheck => {
+            ResponseAction::WatchCheck => {
                 if !matches!(answer, Ok(Reply::Array(_))) {
                     self.failed_watch_check = Some(Box::new(answer));
                 }
             }
-            PendingResponseHandling::Multi { splice, muted, .. }
+            ResponseAction::Multi { splice, muted, .. }
                 if splice.counts_replicas()
                     && self.failed_watch_check.is_none()
                     && matches!(answer, Ok(Reply::Array(_))) =>
@@ -165,7 +165,7 @@ impl Session {
                 let administering = self.count_replicas();
                 self.blocked = StallReason::Multi { administering, answer, splice, muted };
             }
-            PendingResponseHandling::Multi { splice, due, muted } => {
+            ResponseAction::Multi { splice, due, muted } => {
                 self.muted = muted;
                 let answer = self.failed_watch_check.take().map_or(answer, |failed| *failed);
                 self.deliver_transaction(&splice, answer, due, Self::local);

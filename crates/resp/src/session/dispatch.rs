@@ -17,7 +17,7 @@ use crate::calls::CommandStatsIndex;
 use crate::commands::config;
 use crate::commands::subcommands::{self, Subcommand};
 use crate::error;
-use crate::replies::{CommandKind, PendingResponseHandling};
+use crate::replies::{CommandKind, ResponseAction};
 use crate::tracking::LastRequestKind;
 use crate::transaction::QueuedTransaction;
 use crate::translated::{self, RewrittenCommand};
@@ -249,9 +249,9 @@ impl Session {
             self.begin_delivery(spec, args);
             self.submit(spec, args);
             let (due, muted) = (due(spec, args), self.muted);
-            self.replies.await_other(PendingResponseHandling::Waiting { of, due, muted });
+            self.replies.await_other(ResponseAction::Waiting { of, due, muted });
             self.invalidate_after_wait(spec, args);
-            let multi_key = super::tapping::MultiKeyBlockingCommand::of(self.db, spec, args);
+            let multi_key = super::tapping::MultiKeyWait::of(self.db, spec, args);
             self.blocked = StallReason::Waiting { ended: None, multi_key };
             self.profile.first_attempt.set(self.replies.asked);
             return DispatchResult::Done;
@@ -264,7 +264,7 @@ impl Session {
         let read = self.track_read(spec, args);
         self.submit(spec, args);
         if self.muted {
-            self.replies.await_other(PendingResponseHandling::Dropped(of));
+            self.replies.await_other(ResponseAction::Dropped(of));
         } else {
             self.replies.await_answer(of, due(spec, args));
         }
@@ -332,7 +332,7 @@ impl Session {
         if finish.is_work() || is_copied {
             self.blocked = StallReason::Answers;
         }
-        self.replies.await_other(PendingResponseHandling::Translated { of, finish, due, muted });
+        self.replies.await_other(ResponseAction::Translated { of, finish, due, muted });
         self.await_tracked(read);
     }
 

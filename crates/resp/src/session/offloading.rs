@@ -9,7 +9,7 @@ use super::{DispatchResult, Session};
 use crate::blocked::StallReason;
 use crate::calls::CommandStatsIndex;
 use crate::encode;
-use crate::replies::PendingResponseHandling;
+use crate::replies::ResponseAction;
 use crate::transaction::QueuedTransaction;
 use crate::translated::{self, LcsBudget, ReplyConversion, RewrittenCommand};
 use crate::worker::{Job, Permit};
@@ -24,7 +24,7 @@ const FINISHED_BYTES_MAX: usize = 2 * 1024;
 const TURN_TRANSLATED_BYTES_MAX: usize = 256 * 1024;
 
 /// A response from the node, and its size according to [`encode::bytes`].
-pub(crate) type ResponseWithSize = (Answer, usize);
+pub(crate) type SizedResponse = (Answer, usize);
 
 /// A command that the worker thread is translating into a node command.
 pub(crate) struct CommandRewriteJob {
@@ -74,7 +74,7 @@ impl Session {
         // The size is not final for a transaction, if the front-end has yet to add its own replies.
         let may_grow = matches!(
             self.replies.next_other(),
-            Some(PendingResponseHandling::Multi { splice, .. }) if !splice.is_remote()
+            Some(ResponseAction::Multi { splice, .. }) if !splice.is_remote()
         );
         self.measured_bytes = (!may_grow).then_some(bytes);
         Poll::Ready(answer)
@@ -96,16 +96,16 @@ impl Session {
     /// LCS.
     fn is_next_made_here(&mut self) -> bool {
         match self.replies.next_other() {
-            Some(PendingResponseHandling::Translated { finish, .. }) => finish.is_work(),
-            Some(PendingResponseHandling::Multi { splice, .. }) => splice.has_work(),
+            Some(ResponseAction::Translated { finish, .. }) => finish.is_work(),
+            Some(ResponseAction::Multi { splice, .. }) => splice.has_work(),
             _ => false,
         }
     }
 
-    fn prepare(&mut self, mut reply: Reply) -> Job<ResponseWithSize> {
+    fn prepare(&mut self, mut reply: Reply) -> Job<SizedResponse> {
         let (whole, each) = match self.replies.next_other() {
-            Some(PendingResponseHandling::Translated { finish, .. }) => (finish.take(), Vec::new()),
-            Some(PendingResponseHandling::Multi { splice, .. }) => {
+            Some(ResponseAction::Translated { finish, .. }) => (finish.take(), Vec::new()),
+            Some(ResponseAction::Multi { splice, .. }) => {
                 (ReplyConversion::Plain, splice.take_finishes())
             }
             _ => (ReplyConversion::Plain, Vec::new()),

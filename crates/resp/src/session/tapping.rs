@@ -8,14 +8,14 @@ use crate::blocked::StallReason;
 
 /// A blocking command with several keys. A traffic observer (`quorate shard plan`) must see the
 /// command even if the observer starts while the command is already blocked.
-pub(crate) struct MultiKeyBlockingCommand {
+pub(crate) struct MultiKeyWait {
     /// The command, kept until it blocks and is registered for traffic observers. Registering is
     /// deferred because most commands on a busy queue never block.
     call: Option<OwnedCall>,
     guard: Option<BlockedGuard>,
 }
 
-impl MultiKeyBlockingCommand {
+impl MultiKeyWait {
     /// Copies a blocking command for traffic observers. Returns `None` for a command with only one
     /// key, because no shard split can make that command span shards.
     pub(crate) fn of(db: u8, spec: &'static Spec, args: Args<'_>) -> Option<Box<Self>> {

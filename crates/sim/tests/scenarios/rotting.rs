@@ -39,7 +39,7 @@ pub(crate) struct Rotting {
 
 impl fmt::Debug for Rotting {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Rotting({})", self.number)
+        write!(f, "CorruptingFactory({})", self.number)
     }
 }
 

@@ -10,32 +10,32 @@ use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::{DigitallySignedStruct, DistinguishedName, Error, SignatureScheme};
 
 use crate::error::TlsError;
-use crate::revoked::Revoked;
-use crate::trust::{Chain, Side, Trust, check_tls12_signature, check_tls13_signature};
+use crate::revoked::RevokedCerts;
+use crate::trust::{Chain, Side, TrustStore, check_tls12_signature, check_tls13_signature};
 
 #[derive(Debug)]
-pub(crate) struct Client {
+pub(crate) struct ClientVerifier {
     usual: Arc<dyn ClientCertVerifier>,
-    trust: Trust,
+    trust: TrustStore,
     algorithms: WebPkiSupportedAlgorithms,
-    pub(crate) revoked: Revoked,
+    pub(crate) revoked: RevokedCerts,
     /// Clients without a certificate are accepted, too.
     pub(crate) is_optional: bool,
 }
 
-impl Client {
+impl ClientVerifier {
     /// Requires a certificate that a CA in `trust` has signed.
-    pub(crate) fn new(provider: &Arc<CryptoProvider>, trust: Trust) -> Result<Self, TlsError> {
+    pub(crate) fn new(provider: &Arc<CryptoProvider>, trust: TrustStore) -> Result<Self, TlsError> {
         let roots = Arc::clone(&trust.roots);
         let usual = WebPkiClientVerifier::builder_with_provider(roots, Arc::clone(provider));
         // Without revocation lists, this fails only if there is no CA.
         let usual = usual.build().map_err(|_| TlsError::NoAuthorities)?;
         let algorithms = provider.signature_verification_algorithms;
-        Ok(Self { usual, trust, algorithms, revoked: Revoked::default(), is_optional: false })
+        Ok(Self { usual, trust, algorithms, revoked: RevokedCerts::default(), is_optional: false })
     }
 }
 
-impl ClientCertVerifier for Client {
+impl ClientCertVerifier for ClientVerifier {
     fn client_auth_mandatory(&self) -> bool {
         !self.is_optional
     }

@@ -7,36 +7,39 @@ use rustls::crypto::{
 use rustls::pki_types::{CertificateDer, ServerName, SubjectPublicKeyInfoDer, UnixTime};
 use rustls::{DigitallySignedStruct, Error, PeerIncompatible, SignatureScheme};
 
-use crate::trust::{Chain, Trust, check_tls13_signature};
+use crate::trust::{Chain, TrustStore, check_tls13_signature};
 
 #[derive(Debug)]
-enum Shows {
+enum Credential {
     /// Any raw public key.
     Key,
     /// Any certificate, or one that these CAs have signed. Its names are ignored, because
     /// members may move to other addresses.
-    Certificate(Option<Trust>),
+    Certificate(Option<TrustStore>),
 }
 
 /// A verifier for another member's credential. The member must always own the matching private key.
 #[derive(Debug)]
-pub(crate) struct Member {
-    shows: Shows,
+pub(crate) struct MemberVerifier {
+    shows: Credential,
     algorithms: WebPkiSupportedAlgorithms,
 }
 
-impl Member {
+impl MemberVerifier {
     pub(crate) fn with_key(provider: &CryptoProvider) -> Self {
-        Self { shows: Shows::Key, algorithms: provider.signature_verification_algorithms }
+        Self { shows: Credential::Key, algorithms: provider.signature_verification_algorithms }
     }
 
-    pub(crate) fn with_certificate(provider: &CryptoProvider, signed_by: Option<Trust>) -> Self {
+    pub(crate) fn with_certificate(
+        provider: &CryptoProvider,
+        signed_by: Option<TrustStore>,
+    ) -> Self {
         let algorithms = provider.signature_verification_algorithms;
-        Self { shows: Shows::Certificate(signed_by), algorithms }
+        Self { shows: Credential::Certificate(signed_by), algorithms }
     }
 }
 
-impl ServerCertVerifier for Member {
+impl ServerCertVerifier for MemberVerifier {
     fn verify_server_cert(
         &self,
         shown: &CertificateDer<'_>,
@@ -45,7 +48,7 @@ impl ServerCertVerifier for Member {
         _: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        if let Shows::Certificate(Some(trust)) = &self.shows {
+        if let Credential::Certificate(Some(trust)) = &self.shows {
             trust.check_server(Chain { own: shown, intermediates, now })?;
         }
         Ok(ServerCertVerified::assertion())
@@ -67,11 +70,11 @@ impl ServerCertVerifier for Member {
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
         match self.shows {
-            Shows::Key => {
+            Credential::Key => {
                 let key = SubjectPublicKeyInfoDer::from(shown.as_ref());
                 verify_tls13_signature_with_raw_key(message, &key, signature, &self.algorithms)
             }
-            Shows::Certificate(_) => {
+            Credential::Certificate(_) => {
                 check_tls13_signature(message, shown, signature, &self.algorithms)
             }
         }
@@ -82,6 +85,6 @@ impl ServerCertVerifier for Member {
     }
 
     fn requires_raw_public_keys(&self) -> bool {
-        matches!(self.shows, Shows::Key)
+        matches!(self.shows, Credential::Key)
     }
 }

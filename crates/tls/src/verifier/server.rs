@@ -8,34 +8,34 @@ use rustls::{DigitallySignedStruct, Error, SignatureScheme};
 
 use crate::names;
 use crate::reasons::{OTHER_NAME, refusal};
-use crate::trust::{Chain, Trust, check_tls12_signature, check_tls13_signature};
-use crate::x509::Fields;
+use crate::trust::{Chain, TrustStore, check_tls12_signature, check_tls13_signature};
+use crate::x509::CertFields;
 
 /// How many names of a certificate an error lists.
 const NAMES_SHOWN: usize = 5;
 
 #[derive(Clone, Debug)]
-pub(crate) struct Server {
-    pub(crate) trust: Trust,
+pub(crate) struct ServerVerifier {
+    pub(crate) trust: TrustStore,
     pub(crate) algorithms: WebPkiSupportedAlgorithms,
     /// An alternative name that is accepted in place of the name that the handshake requests.
     pub(crate) second_name: Option<ServerName<'static>>,
 }
 
-impl Server {
+impl ServerVerifier {
     fn has_name(&self, certificate: &CertificateDer<'_>, name: &ServerName<'_>) -> bool {
         // A common name would bypass a CA's name constraints. So accept one only if a trusted CA
         // signed the certificate directly, and neither of the two has name constraints.
-        let is_common = |fields: Fields<'_>| {
+        let is_common = |fields: CertFields<'_>| {
             names::common(&fields).is_some_and(|common| is_named(common, &name.to_str()))
                 && self.trust.check_signed_directly(&fields).is_ok()
         };
         names::is_alternative(certificate, name)
-            || Fields::parse(certificate).is_some_and(is_common)
+            || CertFields::parse(certificate).is_some_and(is_common)
     }
 }
 
-impl ServerCertVerifier for Server {
+impl ServerCertVerifier for ServerVerifier {
     fn verify_server_cert(
         &self,
         own: &CertificateDer<'_>,

@@ -13,7 +13,7 @@ use quorate_env::mux::PEER_MAGIC;
 use quorate_env::real::{Executor, env};
 use quorate_env::{Env, Net, Stream};
 use quorate_tls::{
-    Acceptor, Clients, Connector, Files, Listening, Pair, Plain, Renewal, Secured, TlsError,
+    Acceptor, Clients, Connector, Files, Pair, Plain, Renewal, TlsDialer, TlsError, TlsNet,
 };
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
@@ -79,7 +79,7 @@ fn meet(files: Files, connector: Connector) -> io::Result<Vec<u8>> {
         let (env, network) = (env(), Network::new());
         let (acceptor, _) = Acceptor::new(&env, files).unwrap();
         let addr = echo(&env, &network.host("localhost"), "localhost", acceptor);
-        let net = Secured::new(Arc::new(network.host("client")), connector);
+        let net = TlsDialer::new(Arc::new(network.host("client")), connector);
         let mut stream = net.connect(&addr).await?;
         say(&mut stream, b"hello").await
     })
@@ -91,7 +91,7 @@ fn data_arrives_intact_in_both_directions() {
         let (env, network) = (env(), Network::new());
         let (acceptor, _) = Acceptor::new(&env, files(&["server"])).unwrap();
         let addr = echo(&env, &network.host("localhost"), "localhost", acceptor);
-        let net = Secured::new(Arc::new(network.host("client")), client(None));
+        let net = TlsDialer::new(Arc::new(network.host("client")), client(None));
         let stream = net.connect(&addr).await.unwrap();
         // More than all buffers on the way can hold.
         let sent: Vec<u8> = (0..3_000_000_u32).flat_map(u32::to_le_bytes).collect();
@@ -127,7 +127,7 @@ fn the_certificate_with_the_name_that_was_asked_for_is_shown() {
         let (acceptor, _) = Acceptor::new(&env, files(&["server", "other"])).unwrap();
         for host in ["localhost", "other.example"] {
             let addr = echo(&env, &network.host(host), host, acceptor.clone());
-            let net = Secured::new(Arc::new(network.host("client")), client(None));
+            let net = TlsDialer::new(Arc::new(network.host("client")), client(None));
             let mut stream = net.connect(&addr).await.unwrap();
             assert_eq!(say(&mut stream, b"hello").await.unwrap(), b"hello", "{host}");
         }
@@ -179,7 +179,7 @@ fn new_files_are_loaded_once_the_certificate_and_key_match() {
         let renewal = Renewal::default();
         env.tasks.spawn(Box::pin(watched.renew(env.clone(), renewal.clone())));
         let addr = echo(&env, &network.host("localhost"), "localhost", acceptor);
-        let net = Secured::new(Arc::new(network.host("client")), client(None));
+        let net = TlsDialer::new(Arc::new(network.host("client")), client(None));
         // With only half a pair, nothing changes: the server still sends the old certificate.
         put(data("server.pem"), &pair_there.certificate);
         renewal.now();
@@ -241,7 +241,7 @@ fn a_port_accepts_tls_and_tells_plaintext_clients_if_it_requires_tls() {
         let (acceptor, _) = Acceptor::new(&env, files(&["server"])).unwrap();
         for plain in [Plain::Allowed, Plain::Refused] {
             let host = Arc::new(network.host("localhost"));
-            let net = Listening::new(host, acceptor.clone(), plain);
+            let net = TlsNet::new(host, acceptor.clone(), plain);
             let mut listener = net.listen("localhost:0").unwrap();
             let addr = listener.local_addr();
             let tasks = Arc::clone(&env.tasks);
@@ -253,7 +253,7 @@ fn a_port_accepts_tls_and_tells_plaintext_clients_if_it_requires_tls() {
                     }));
                 }
             }));
-            let secured = Secured::new(Arc::new(network.host("client")), client(None));
+            let secured = TlsDialer::new(Arc::new(network.host("client")), client(None));
             let mut stream = secured.connect(&addr).await.unwrap();
             assert_eq!(say(&mut stream, b"hello").await.unwrap(), b"hello");
             let member = [&PEER_MAGIC[..], b"and more"].concat();

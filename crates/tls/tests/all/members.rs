@@ -10,7 +10,7 @@ use quorate_env::cipher::{Cipher, CredentialKind, EncryptedStream};
 use quorate_env::local::Network;
 use quorate_env::real::{Executor, env};
 use quorate_env::{Env, Net, Stream};
-use quorate_tls::{MemberFiles, Members, Pair};
+use quorate_tls::{MemberCipher, MemberFiles, Pair};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 fn data(name: &str) -> PathBuf {
@@ -18,11 +18,11 @@ fn data(name: &str) -> PathBuf {
 }
 
 /// A member with the certificate of this name. It may require certificates of a CA.
-fn with_files(env: &Env, name: &str, ca: Option<&str>) -> Members {
+fn with_files(env: &Env, name: &str, ca: Option<&str>) -> MemberCipher {
     let pair = Pair::new(data(&format!("{name}.pem")), data(&format!("{name}.key")));
     let mut files = MemberFiles::new(pair);
     files.authorities = ca.map(data);
-    Members::with_files(env, files).unwrap().0
+    MemberCipher::with_files(env, files).unwrap().0
 }
 
 fn run<T>(work: impl Future<Output = T>) -> T {
@@ -60,7 +60,7 @@ async fn connection() -> (Box<dyn Stream>, Box<dyn Stream>) {
 
 /// Does a handshake, and sends a message in each direction: an acceptor may refuse a certificate
 /// after the dialler has finished its handshake. Returns both bindings.
-async fn meet(dialler: &Members, acceptor: &Members) -> io::Result<[[u8; 32]; 2]> {
+async fn meet(dialler: &MemberCipher, acceptor: &MemberCipher) -> io::Result<[[u8; 32]; 2]> {
     let (ours, theirs) = connection().await;
     let dialling = async {
         let EncryptedStream { mut stream, binding } =
@@ -88,7 +88,7 @@ async fn meet(dialler: &Members, acceptor: &Members) -> io::Result<[[u8; 32]; 2]
 fn both_ends_have_the_same_binding_and_each_connection_has_its_own() {
     run(async {
         let env = env();
-        let (one, other) = (Members::new(&env).unwrap(), Members::new(&env).unwrap());
+        let (one, other) = (MemberCipher::new(&env).unwrap(), MemberCipher::new(&env).unwrap());
         assert_eq!((one.shows(), one.is_required()), (CredentialKind::Key, false));
         let [first, same] = meet(&one, &other).await.unwrap();
         let [second, _] = meet(&one, &other).await.unwrap();
@@ -102,7 +102,7 @@ fn both_ends_have_the_same_binding_and_each_connection_has_its_own() {
 fn certificates_can_be_introduced_member_by_member_and_then_required() {
     run(async {
         let env = env();
-        let without = Members::new(&env).unwrap();
+        let without = MemberCipher::new(&env).unwrap();
         let shows = with_files(&env, "server", None);
         let wants = with_files(&env, "client", Some("authority.pem"));
         let pairs = [(&without, &shows), (&shows, &without), (&shows, &wants), (&wants, &shows)];

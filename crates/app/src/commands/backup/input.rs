@@ -36,7 +36,7 @@ pub(crate) struct Input {
 
 /// How to select the newest backup if a location contains backups of several clusters.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Newest {
+pub(crate) enum ClusterChoice {
     OfAll,
     /// Never choose between clusters. After a disaster, the newest backup may belong to a new,
     /// empty cluster.
@@ -45,7 +45,7 @@ pub(crate) enum Newest {
 
 impl Input {
     /// Selects the backup specified by the positional argument `word`.
-    pub(crate) fn of(layers: &Layers, word: &str, newest: Newest) -> Result<Self, Failure> {
+    pub(crate) fn of(layers: &Layers, word: &str, newest: ClusterChoice) -> Result<Self, Failure> {
         let missing = || Failure::usage(NO_BACKUP);
         let place = BackupLocation::of(layers, word)?.ok_or_else(missing)?;
         if let BackupLocation::Local(path) = &place
@@ -78,7 +78,7 @@ impl Input {
             let cluster = state::cluster(layers, &*destination)?;
             backups.retain(|(name, _)| name.cluster == cluster);
         }
-        if newest == Newest::OfOneCluster {
+        if newest == ClusterChoice::OfOneCluster {
             require_one_cluster(&*destination, &backups)?;
             if let Some((name, _)) = backups.last() {
                 state::require_one_writer(&*destination, &name.cluster)?;

@@ -21,13 +21,13 @@ const FAR_MORE: u64 = 2;
 const EARLIER_MAX: usize = 200;
 
 /// Counts the keys in successive backups, and prints the reason if counting fails.
-pub(super) struct Counter<'a> {
+pub(super) struct KeyCounter<'a> {
     destination: &'a dyn Destination,
     /// True after the destination has failed. Each further attempt might take minutes.
     has_given_up: bool,
 }
 
-impl<'a> Counter<'a> {
+impl<'a> KeyCounter<'a> {
     pub(super) fn new(destination: &'a dyn Destination) -> Self {
         Self { destination, has_given_up: false }
     }
@@ -60,7 +60,7 @@ pub(super) fn warn_of_loss(layers: &Layers, backup: &Input, dir: &str) {
     if backup.earlier.is_empty() {
         return;
     }
-    let mut counter = Counter::new(&**destination);
+    let mut counter = KeyCounter::new(&**destination);
     let Some(counts) = counter.count(newest) else { return };
     let mut earlier = backup.earlier.iter().rev().take(EARLIER_MAX);
     let found = earlier.find_map(|it| Some((it, loss(counter.count(&it.1)?, counts)?)));

@@ -5,9 +5,10 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use quorate_backup::s3::{self, Bucket, Encryption, Location, RoleSource, Style};
+use quorate_backup::s3::{self, AddressingStyle, Bucket, Encryption, Location, RoleSource};
 use quorate_backup::{
-    Destination, Directory, Encrypted, File, Name, all_backups_among, has_encrypted_backups,
+    Destination, Directory, EncryptedDestination, File, Name, all_backups_among,
+    has_encrypted_backups,
 };
 use quorate_offline::backup::Contents;
 
@@ -17,7 +18,8 @@ use crate::failure::Failure;
 use crate::settings::layers::Layers;
 use crate::settings::{self, path};
 
-const STYLES: [(&str, Style); 2] = [("path", Style::Path), ("virtual-host", Style::VirtualHost)];
+const STYLES: [(&str, AddressingStyle); 2] =
+    [("path", AddressingStyle::Path), ("virtual-host", AddressingStyle::VirtualHost)];
 const ROLE_SOURCES: [(&str, RoleSource); 4] = [
     ("auto", RoleSource::Auto),
     ("web-identity", RoleSource::WebIdentity),
@@ -47,7 +49,7 @@ fn discreetly<T>(
     parse(given.text).map(Some).map_err(refused)
 }
 
-pub(super) fn style(layers: &Layers) -> Result<Option<Style>, Failure> {
+pub(super) fn style(layers: &Layers) -> Result<Option<AddressingStyle>, Failure> {
     layers.parse("s3-url-style", |text| settings::choice(text, &STYLES))
 }
 
@@ -204,6 +206,6 @@ impl BackupLocation {
             Self::Local(path) => Box::new(Directory::new(path::in_full(Path::new(path)))),
             Self::S3(location) => Box::new(bucket(layers, location.clone())?),
         };
-        Ok(Box::new(Encrypted::new(stored, encryption::keys(layers)?)))
+        Ok(Box::new(EncryptedDestination::new(stored, encryption::keys(layers)?)))
     }
 }

@@ -4,13 +4,13 @@
 use std::io::Write;
 use std::path::Path;
 
-use quorate_backup::archive::{self, Gap, RebuiltState, Replayed, Target, exact_time};
+use quorate_backup::archive::{self, Gap, RebuiltState, ReplayResult, Target, exact_time};
 use quorate_client::progress;
 use quorate_offline::backup::Part;
 use serde_json::{Value, json};
 
 use super::place::{self, failed};
-use super::state::{self, EngineDir, Scratch, State};
+use super::state::{self, EngineDir, ReplayedState, TempStorage};
 use super::{NewNode, RestoreOutput, make_node, show};
 use crate::failure::Failure;
 use crate::output::table;
@@ -30,8 +30,9 @@ pub(super) fn restore(
     // memory.
     let dir = path::in_full(&config.data_dir);
     let parent = dir.ancestors().find(|dir| dir.is_dir()).unwrap_or(Path::new("."));
-    let scratch = Scratch { parent, is_on_disk: config.keeps_on_disk(), handles_signals: false };
-    let state = State::build(layers, &*destination, target, scratch)?;
+    let scratch =
+        TempStorage { parent, is_on_disk: config.keeps_on_disk(), handles_signals: false };
+    let state = ReplayedState::build(layers, &*destination, target, scratch)?;
     // Order matters: the old cluster may have archived more entries during the replay.
     let end = archive::end_of_all(&*destination).map_err(failed)?;
     let restored = make_node(node, ("the replayed state", state.open()?), end)?;
@@ -97,7 +98,7 @@ pub(super) fn verify(layers: &Layers, json: bool, out: &mut dyn Write) -> Result
              on the nodes"
         )));
     }
-    let dir = EngineDir::new(Scratch { parent: &parent, is_on_disk, handles_signals: false })?;
+    let dir = EngineDir::new(TempStorage { parent: &parent, is_on_disk, handles_signals: false })?;
     let (whose, dir) = ((cluster.as_str(), since_ms), dir.as_ref().map(EngineDir::path));
     let groups = archive::verify(&*destination, whose, dir, &mut state::progress())?;
     let (root, shards) = groups.split_first().expect("every cluster has a root group");
@@ -132,8 +133,9 @@ pub(super) fn verify(layers: &Layers, json: bool, out: &mut dyn Write) -> Result
 }
 
 /// Returns the output fields for the replay of one Raft group.
-fn facts(replayed: &Replayed, json: bool) -> Vec<(&'static str, Value)> {
-    let Replayed { from, to, digest, backups, backups_after_end, files, entries, .. } = *replayed;
+fn facts(replayed: &ReplayResult, json: bool) -> Vec<(&'static str, Value)> {
+    let ReplayResult { from, to, digest, backups, backups_after_end, files, entries, .. } =
+        *replayed;
     let mut facts = vec![
         ("from_index", from.index.into()),
         ("from_ms", from.at_ms.into()),
@@ -151,7 +153,7 @@ fn facts(replayed: &Replayed, json: bool) -> Vec<(&'static str, Value)> {
 }
 
 /// Returns the results of the shards as a JSON array and as a table.
-fn describe_replayed_shards(shards: &[Replayed]) -> (Value, String) {
+fn describe_replayed_shards(shards: &[ReplayResult]) -> (Value, String) {
     let (mut objects, mut rows) = (Vec::new(), Vec::new());
     for (it, shard) in shards.iter().zip(1_u64..) {
         let fields = facts(it, true).into_iter().chain([("shard", shard.into())]);
@@ -164,7 +166,7 @@ fn describe_replayed_shards(shards: &[Replayed]) -> (Value, String) {
 }
 
 /// Describes each gap in the archive of one group.
-fn gaps(group: &Replayed) -> Vec<String> {
+fn gaps(group: &ReplayResult) -> Vec<String> {
     let of = group.label.map(|shard| format!(" of {}", shard.name())).unwrap_or_default();
     group.gaps.iter().map(|Gap { first, last }| format!("{first} to {last}{of}")).collect()
 }

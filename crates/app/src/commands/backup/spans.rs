@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use std::io::{self, ErrorKind, Write};
 use std::path::Path;
 
-use quorate_backup::archive::{self, RecoveryPoint, Span, exact_time};
-use quorate_backup::{Destination, Directory, Encrypted, File, all_backups_among};
+use quorate_backup::archive::{self, RecoveryPoint, RestorableSpan, exact_time};
+use quorate_backup::{Destination, Directory, EncryptedDestination, File, all_backups_among};
 use quorate_client::progress;
 use quorate_client::shown::for_shell;
 use serde_json::{Value, json};
@@ -35,7 +35,7 @@ fn unless_forbidden<T: Default>(listed: io::Result<T>) -> Result<T, Failure> {
 fn of_all<'a>(
     destination: &dyn Destination,
     clusters: &'a Clusters,
-) -> Result<Vec<(&'a str, Span)>, Failure> {
+) -> Result<Vec<(&'a str, RestorableSpan)>, Failure> {
     let mut all = Vec::new();
     for (cluster, shards) in clusters {
         let has_shards = *shards > 0 || archive::has_split(destination, cluster).unwrap_or(false);
@@ -63,7 +63,7 @@ pub(super) fn as_json(
     clusters: &Clusters,
 ) -> Result<Value, Failure> {
     let index = |point: RecoveryPoint| Some(point.index).filter(|index| *index > 0);
-    let object = |(cluster, Span { from, to })| {
+    let object = |(cluster, RestorableSpan { from, to })| {
         json!({
             "cluster": cluster, "from_index": index(from), "from_ms": from.at_ms,
             "to_index": index(to), "to_ms": to.at_ms,
@@ -78,7 +78,7 @@ pub(super) fn show(
     clusters: &Clusters,
     out: &mut dyn Write,
 ) -> Result<(), Failure> {
-    let row = |(cluster, Span { from, to }): (&str, Span)| {
+    let row = |(cluster, RestorableSpan { from, to }): (&str, RestorableSpan)| {
         let entries =
             if to.index == 0 { "-".to_owned() } else { format!("{} to {}", from.index, to.index) };
         vec![cluster.to_owned(), exact_time(from.at_ms), exact_time(to.at_ms), entries]
@@ -123,7 +123,7 @@ fn warn_about_named(backup: &Input) -> io::Result<()> {
     let Some(named) = all_backups_among(&[file]).pop() else { return Ok(()) };
     let destination: &dyn Destination = match &backup.stored {
         Some((destination, _)) => &**destination,
-        None => &Encrypted::new(Box::new(Directory::new(parent)), backup.keys.clone()),
+        None => &EncryptedDestination::new(Box::new(Directory::new(parent)), backup.keys.clone()),
     };
     if archive::goes_on_after(destination, &named)? {
         let (location, cluster) = (for_shell(destination.to_string()), named.0.cluster);

@@ -15,7 +15,7 @@ use quorate_backup::archive::{self, ArchiveError, BuiltCluster, Target};
 use quorate_backup::{Destination, check_single_writer};
 use quorate_client::progress::{Progress, Unit};
 use quorate_env::disk::DirLock;
-use quorate_offline::archive::Replay;
+use quorate_offline::archive::ReplayState;
 use quorate_offline::backup::{BlockReader, Contents, Header, Part, RestoreError};
 use quorate_offline::recover::Step;
 
@@ -140,7 +140,7 @@ pub(super) fn require_one_writer(
 
 /// The temporary storage for a replay.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Scratch<'a> {
+pub(crate) struct TempStorage<'a> {
     /// A directory that exists.
     pub(crate) parent: &'a Path,
     /// True to keep the replayed state on disk in `parent` instead of in memory.
@@ -179,7 +179,7 @@ impl EngineDir {
     /// # Errors
     /// The directory can't be created.
     pub(crate) fn new(
-        Scratch { parent, is_on_disk, handles_signals }: Scratch<'_>,
+        TempStorage { parent, is_on_disk, handles_signals }: TempStorage<'_>,
     ) -> Result<Option<Self>, Failure> {
         // A directory that can't be locked is in use or belongs to another user.
         for entry in fs::read_dir(parent).into_iter().flatten().flatten() {
@@ -241,8 +241,8 @@ pub(crate) fn progress() -> impl FnMut(Step) {
 /// The backup can't be read or is damaged, or `take` has failed.
 pub(crate) fn visit_backup(
     backup: &Input,
-    scratch: Scratch<'_>,
-    take: &mut dyn FnMut(&Replay) -> io::Result<()>,
+    scratch: TempStorage<'_>,
+    take: &mut dyn FnMut(&ReplayState) -> io::Result<()>,
 ) -> Result<Header, Failure> {
     let unusable = |error: RestoreError| failed(format!("{}: {error}", backup.name));
     let (dir, mut progress, bytes) = (EngineDir::new(scratch)?, Progress::new(), backup.bytes());
@@ -250,7 +250,7 @@ pub(crate) fn visit_backup(
     let mut unpacker =
         backup.open().and_then(BlockReader::new).map_err(|it| unusable(it.into()))?;
     loop {
-        let loaded = Replay::load(&mut unpacker, dir.as_ref().map(EngineDir::path), &mut tell);
+        let loaded = ReplayState::load(&mut unpacker, dir.as_ref().map(EngineDir::path), &mut tell);
         take(&loaded.map_err(unusable)?).map_err(|error| within(scratch.parent, &error))?;
         if !unpacker.next_shard().map_err(|it| unusable(it.into()))? {
             return Ok(unpacker.contents().header);
@@ -268,8 +268,8 @@ pub(crate) fn visit(
     layers: &Layers,
     destination: &dyn Destination,
     target: Target,
-    scratch: Scratch<'_>,
-    take: &mut dyn FnMut(&Replay) -> io::Result<()>,
+    scratch: TempStorage<'_>,
+    take: &mut dyn FnMut(&ReplayState) -> io::Result<()>,
 ) -> Result<BuiltCluster, Failure> {
     let (cluster, dir) = (cluster(layers, destination)?, EngineDir::new(scratch)?);
     let dir = dir.as_ref().map(EngineDir::path);
@@ -319,25 +319,25 @@ fn warn_if_log_is_ahead(
 }
 
 /// The state at a target, as a plain backup that only this process can read.
-pub(crate) struct State {
+pub(crate) struct ReplayedState {
     pub(crate) built: BuiltCluster,
     pub(crate) contents: Contents,
     /// The serialized states of the Raft groups, one after another.
     file: fs::File,
 }
 
-impl State {
+impl ReplayedState {
     /// # Errors
     /// Builds the state like [`visit`], and writes it to a temporary file.
     pub(crate) fn build(
         layers: &Layers,
         destination: &dyn Destination,
         target: Target,
-        scratch: Scratch<'_>,
+        scratch: TempStorage<'_>,
     ) -> Result<Self, Failure> {
         let mut file = unlinked_file(scratch.parent)?;
         let mut contents = Contents::default();
-        let mut write = |replay: &Replay| {
+        let mut write = |replay: &ReplayState| {
             let keyspace = replay.keyspace();
             if replay.shard() == ShardId::ROOT {
                 (contents.header, contents.versioned_keys) =

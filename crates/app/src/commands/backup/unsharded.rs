@@ -3,7 +3,7 @@
 use quorate_api::size;
 use quorate_client::shown;
 use quorate_cluster::content::Content;
-use quorate_offline::backup::{Omissions, Restored};
+use quorate_offline::backup::{Omissions, RestoreSummary};
 use serde_json::Value;
 
 const NO_EFFECT: &str = "\nThe restored data had no shards, so --unsharded had no effect.\n";
@@ -13,7 +13,7 @@ const IMPORT: &str = "the progress of an unfinished import, which each shard rec
     The imported keys were restored, and can expire. Start the import again.";
 
 /// Returns the facts that the output has in addition to those of any restore.
-pub(super) fn facts(restored: &Restored, json: bool) -> Vec<(&'static str, Value)> {
+pub(super) fn facts(restored: &RestoreSummary, json: bool) -> Vec<(&'static str, Value)> {
     let mut facts = vec![("merged_shards", restored.verified.shards.into())];
     if json {
         facts.push(("omitted", notes(&restored.omissions).into()));
@@ -22,7 +22,7 @@ pub(super) fn facts(restored: &Restored, json: bool) -> Vec<(&'static str, Value
 }
 
 /// Returns the notice that the text output includes.
-pub(super) fn notice(restored: &Restored) -> String {
+pub(super) fn notice(restored: &RestoreSummary) -> String {
     let mut text = if restored.verified.shards == 0 { NO_EFFECT } else { MERGED }.to_owned();
     text.extend(notes(&restored.omissions).iter().map(|note| format!("Omitted: {note}\n")));
     text

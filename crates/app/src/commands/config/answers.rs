@@ -11,13 +11,13 @@ use crate::output::table;
 
 /// The reason why a member did not return its settings.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Miss {
+pub(super) enum QueryFailure {
     Refused(String),
     /// The member is unreachable, or does not support the request.
     Silent(String),
 }
 
-impl Miss {
+impl QueryFailure {
     fn why(&self) -> &str {
         let (Self::Refused(why) | Self::Silent(why)) = self;
         why
@@ -35,7 +35,7 @@ pub(super) enum Scope {
 
 /// Each member's response, keyed by member name.
 #[derive(Debug, Default)]
-pub(super) struct Answers(pub(super) BTreeMap<String, Result<Settings, Miss>>);
+pub(super) struct Responses(pub(super) BTreeMap<String, Result<Settings, QueryFailure>>);
 
 /// Returns one line for each distinct text, prefixed with the members to which the text applies.
 fn once_each<'a>(texts: impl Iterator<Item = (&'a String, &'a str)>) -> Vec<String> {
@@ -51,13 +51,13 @@ fn cell(value: &str) -> String {
     if value.is_empty() { "-".to_owned() } else { shown::plain(value.as_bytes()) }
 }
 
-impl Answers {
+impl Responses {
     pub(super) fn settings(&self) -> impl Iterator<Item = (&str, &Setting)> {
         let answered = self.0.iter().filter_map(|(id, answer)| Some((id, answer.as_ref().ok()?)));
         answered.flat_map(|(id, all)| all.settings.iter().map(move |it| (id.as_str(), it)))
     }
 
-    fn misses(&self) -> impl Iterator<Item = (&String, &Miss)> {
+    fn misses(&self) -> impl Iterator<Item = (&String, &QueryFailure)> {
         self.0.iter().filter_map(|(id, answer)| Some((id, answer.as_ref().err()?)))
     }
 
@@ -89,7 +89,7 @@ impl Answers {
     }
 
     pub(super) fn refusals(&self) -> Option<String> {
-        let refusals = self.misses().filter(|(_, miss)| matches!(miss, Miss::Refused(_)));
+        let refusals = self.misses().filter(|(_, miss)| matches!(miss, QueryFailure::Refused(_)));
         let lines = once_each(refusals.map(|(id, miss)| (id, miss.why())));
         (!lines.is_empty()).then(|| lines.join("\n"))
     }
@@ -104,7 +104,7 @@ impl Answers {
     }
 
     pub(super) fn as_json(&self) -> Value {
-        let member = |(id, answer): (&String, &Result<Settings, Miss>)| match answer {
+        let member = |(id, answer): (&String, &Result<Settings, QueryFailure>)| match answer {
             Ok(it) => json!({ "id": id, "settings": it.settings, "warning": it.warning }),
             Err(miss) => json!({ "id": id, "error": miss.why() }),
         };
@@ -173,7 +173,11 @@ impl Answers {
 mod tests {
     use super::*;
 
-    fn having(name: &str, value: &str, after_restart: Option<&str>) -> Result<Settings, Miss> {
+    fn having(
+        name: &str,
+        value: &str,
+        after_restart: Option<&str>,
+    ) -> Result<Settings, QueryFailure> {
         let setting = Setting {
             name: name.to_owned(),
             value: value.to_owned(),
@@ -186,8 +190,8 @@ mod tests {
         Ok(Settings { settings: vec![setting], ..Settings::default() })
     }
 
-    fn lines(answers: Vec<Result<Settings, Miss>>) -> Vec<String> {
-        Answers((1..).map(|n| format!("n{n}")).zip(answers).collect()).lines(None)
+    fn lines(answers: Vec<Result<Settings, QueryFailure>>) -> Vec<String> {
+        Responses((1..).map(|n| format!("n{n}")).zip(answers).collect()).lines(None)
     }
 
     #[test]
@@ -199,12 +203,13 @@ mod tests {
         ];
         let parsed = replies.map(|(id, it)| (id.to_owned(), Ok(serde_json::from_str(it).unwrap())));
         let expected = BTreeMap::from([("n1".to_owned(), 9), ("n3".to_owned(), 9)]);
-        assert_eq!(Answers(parsed.into()).change_versions(), expected);
+        assert_eq!(Responses(parsed.into()).change_versions(), expected);
     }
 
     #[test]
     fn members_that_agree_share_a_row_and_a_silent_one_is_named() {
-        let (usual, silent) = (having("max-memory", "2gb", None), Miss::Silent("down".to_owned()));
+        let (usual, silent) =
+            (having("max-memory", "2gb", None), QueryFailure::Silent("down".to_owned()));
         let raised = having("max-memory", "4gb", Some("2gb"));
         assert_eq!(
             lines(vec![usual.clone(), raised, usual, Err(silent)]),

@@ -66,7 +66,7 @@ pub(crate) fn run(flags: Layer, out: &mut dyn Write) -> Result<(), Failure> {
 }
 
 /// Keys paired with their size or access count, in ascending order.
-type Ranked = BTreeSet<(i64, Vec<u8>)>;
+type RankedKeys = BTreeSet<(i64, Vec<u8>)>;
 
 /// Hands the keys that match to `take`, a page at a time.
 fn scan(
@@ -128,8 +128,8 @@ fn list_versioned(
     Ok(left < most)
 }
 
-fn largest(nodes: &mut Cluster, pattern: &[u8], limit: usize) -> Result<Ranked, Failure> {
-    let mut largest = Ranked::new();
+fn largest(nodes: &mut Cluster, pattern: &[u8], limit: usize) -> Result<RankedKeys, Failure> {
+    let mut largest = RankedKeys::new();
     scan(nodes, pattern, |nodes, keys| {
         let mut reads = Vec::new();
         keys.iter().for_each(|key| put_command(&mut reads, &[b"MEMORY", &b"USAGE"[..], key]));
@@ -150,7 +150,7 @@ fn largest(nodes: &mut Cluster, pattern: &[u8], limit: usize) -> Result<Ranked, 
 }
 
 /// Collects hot keys from all members, because each node counts only its own clients' commands.
-fn hottest(nodes: &mut Cluster, pattern: &[u8]) -> Result<Ranked, Failure> {
+fn hottest(nodes: &mut Cluster, pattern: &[u8]) -> Result<RankedKeys, Failure> {
     const ASKED: [&[u8]; 3] = [b"HOTKEYS", b"TOP", b"-1"];
     let (mut replies, info) = (vec![nodes.read(&ASKED)?], nodes.read(&[b"INFO", b"raft"])?);
     let info = Info(text(&info).ok_or_else(|| unexpected(&info))?);

@@ -15,7 +15,7 @@ pub(super) struct Prompt;
 
 /// A hint that shows a command's arguments. Unlike a string hint, it is never inserted into the
 /// line.
-pub(super) struct Syntax(&'static str);
+pub(super) struct SyntaxHint(&'static str);
 
 /// The arguments and the summary of the command or subcommand that is exactly `words`.
 fn described(words: &[&str]) -> Option<(&'static str, &'static str)> {
@@ -68,7 +68,7 @@ impl Completer for Prompt {
     }
 }
 
-impl Hint for Syntax {
+impl Hint for SyntaxHint {
     fn display(&self) -> &str {
         self.0
     }
@@ -79,11 +79,11 @@ impl Hint for Syntax {
 }
 
 impl Hinter for Prompt {
-    type Hint = Syntax;
+    type Hint = SyntaxHint;
 
-    fn hint(&self, line: &str, at: usize, _: &Context<'_>) -> Option<Syntax> {
+    fn hint(&self, line: &str, at: usize, _: &Context<'_>) -> Option<SyntaxHint> {
         let words = Vec::from_iter(line.strip_suffix(' ')?.split_whitespace());
-        described(&words).filter(|_| at == line.len()).map(|(syntax, _)| Syntax(syntax))
+        described(&words).filter(|_| at == line.len()).map(|(syntax, _)| SyntaxHint(syntax))
     }
 }
 

@@ -10,23 +10,23 @@ use std::path::Path;
 use quorate_backup::archive::Target;
 use quorate_backup::s3::Location;
 use quorate_backup::{Destination as _, Directory, Keys, Name};
-use quorate_import::Selection;
-use quorate_import::backup::{Mode, Receiver, RestoreCounts};
-use quorate_offline::archive::Replay;
+use quorate_import::KeyFilter;
+use quorate_import::backup::{Mode, RestoreClient, RestoreCounts};
+use quorate_offline::archive::ReplayState;
 use quorate_offline::backup::{self, BackupError, Header};
 use serde_json::Value;
 
-use self::omitted::Omitted;
+use self::omitted::OmittedData;
 pub(crate) use self::omitted::coverage;
-use crate::commands::backup::input::{Input, Newest};
-use crate::commands::backup::state::{self, Scratch};
+use crate::commands::backup::input::{ClusterChoice, Input};
+use crate::commands::backup::state::{self, TempStorage};
 use crate::commands::backup::{show_warnings, spans};
 use crate::commands::destination::{STANDARD, within};
 use crate::failure::Failure;
 use crate::output;
 use crate::settings::layers::{Layers, Source, SourcedValue};
 use crate::settings::{path, tool};
-use crate::stop::Stop;
+use crate::stop::Shutdown;
 
 /// The number of leading bytes that suffice to identify a file's format.
 const START_BYTES: u64 = 64;
@@ -104,9 +104,9 @@ fn mode(layers: &Layers) -> Result<Mode, Failure> {
 }
 
 /// A file whose reads fail once a signal has requested a shutdown.
-struct Stoppable(fs::File, Stop);
+struct StoppableFile(fs::File, Shutdown);
 
-impl Read for Stoppable {
+impl Read for StoppableFile {
     fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
         if self.1.is_asked() {
             Err(io::Error::other("stopped by a signal"))
@@ -119,12 +119,12 @@ impl Read for Stoppable {
 /// The keys of a state, as an RDB file for each Raft group, one after the other.
 struct RdbStream {
     file: fs::File,
-    omitted: Omitted,
+    omitted: OmittedData,
     last_write_ms: u64,
 }
 
 impl RdbStream {
-    fn add(&mut self, group: &Replay) -> io::Result<()> {
+    fn add(&mut self, group: &ReplayState) -> io::Result<()> {
         let versioned_keys = group.write_rdb(&mut self.file)?;
         self.omitted.add(group, versioned_keys)?;
         self.last_write_ms = self.last_write_ms.max(group.header().timestamp_ms);
@@ -135,10 +135,10 @@ impl RdbStream {
 /// Returns the name of the source, and its header.
 fn write_backup(
     layers: &Layers,
-    scratch: Scratch<'_>,
+    scratch: TempStorage<'_>,
     written: &mut RdbStream,
 ) -> Result<(String, Header), Failure> {
-    let input = Input::of(layers, "source", Newest::OfOneCluster)?;
+    let input = Input::of(layers, "source", ClusterChoice::OfOneCluster)?;
     // The end of the archive is no safe default here, because it includes the mistake to undo.
     if spans::is_outdated(&input)? {
         return Err(Failure::other(format!(
@@ -156,7 +156,7 @@ fn write_backup(
 fn write_replayed(
     layers: &Layers,
     target: Target,
-    scratch: Scratch<'_>,
+    scratch: TempStorage<'_>,
     written: &mut RdbStream,
 ) -> Result<(String, Header), Failure> {
     let place = state::destination(layers, "source")?;
@@ -164,7 +164,7 @@ fn write_replayed(
     Ok((place.to_string(), built.root.header))
 }
 
-fn notes(mut omitted: Omitted, tally: &RestoreCounts) -> Vec<String> {
+fn notes(mut omitted: OmittedData, tally: &RestoreCounts) -> Vec<String> {
     omitted.libraries = tally.libraries;
     let left_out = omitted.notes();
     let none = "the backup contains no matching keys; `quorate backup list` shows the number of \
@@ -178,27 +178,28 @@ pub(super) fn run(layers: &Layers, as_json: bool, out: &mut dyn Write) -> Result
     show_warnings();
     let mode = mode(layers)?;
     let skipped = super::list(layers.get("skip").map_or("", |given| given.text));
-    let selection = Selection::new(super::mapping(layers)?, skipped, true);
+    let selection = KeyFilter::new(super::mapping(layers)?, skipped, true);
     let (target, parent) = (
         state::target(layers)?,
         layers.require("spool-dir", path::resolve, "specify a directory for temporary files")?,
     );
     super::confirm(layers)?;
-    let cluster = Receiver::open(&tool::way_in(layers)?, &tool::addrs(layers)?, mode)?;
-    let scratch = Scratch { parent: Path::new(&parent), is_on_disk: true, handles_signals: true };
+    let cluster = RestoreClient::open(&tool::way_in(layers)?, &tool::addrs(layers)?, mode)?;
+    let scratch =
+        TempStorage { parent: Path::new(&parent), is_on_disk: true, handles_signals: true };
     let file = state::unlinked_file(scratch.parent).map_err(|failure| {
         Failure::other(format!(
             "{failure}; use --spool-dir to choose another directory for temporary files"
         ))
     })?;
-    let mut written = RdbStream { file, omitted: Omitted::default(), last_write_ms: 0 };
+    let mut written = RdbStream { file, omitted: OmittedData::default(), last_write_ms: 0 };
     let (source, header) = match target {
         Some(target) => write_replayed(layers, target, scratch, &mut written)?,
         None => write_backup(layers, scratch, &mut written)?,
     };
     let RdbStream { mut file, omitted, last_write_ms } = written;
     file.rewind().map_err(|error| within(scratch.parent, &error))?;
-    let tally = cluster.take(&mut Stoppable(file, super::on_signals()?), &selection, mode)?;
+    let tally = cluster.take(&mut StoppableFile(file, super::on_signals()?), &selection, mode)?;
     let notes = notes(omitted, &tally);
     let mut facts = vec![
         ("source", Value::from(source)),

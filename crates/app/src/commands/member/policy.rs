@@ -12,7 +12,7 @@ use serde_json::json;
 
 use crate::failure::Failure;
 use crate::output::Output;
-use crate::output::advice::Advice;
+use crate::output::advice::ConnectionFlags;
 use crate::settings::layers::Layers;
 
 const NO_POLICY: &str = "no policy: every node that joins gets a vote, unless it has --learner, \
@@ -48,7 +48,7 @@ fn with_flags(mut policy: MemberPolicy, layers: &Layers) -> Result<MemberPolicy,
 pub(super) async fn run(
     (env, server): (&Env, &Server),
     layers: &Layers,
-    (advice, output): (&Advice, Output),
+    (advice, output): (&ConnectionFlags, Output),
     out: &mut dyn Write,
 ) -> Result<(), Failure> {
     let Response { document: mut view, json } = server.call(env, &operations::members()).await?;

@@ -12,7 +12,7 @@ use quorate_cluster::documents::shards::{Shard, ShardList};
 use quorate_env::Env;
 
 use super::{PAUSE, STALLED, ask_member};
-use crate::commands::shard::changes::{READ_TIMEOUT, Watch};
+use crate::commands::shard::changes::{Poller, READ_TIMEOUT};
 use crate::failure::Failure;
 
 /// Reads the list of shards.
@@ -68,7 +68,7 @@ fn has_followed(shard: &Shard, member: &Member) -> bool {
 /// Waits for the response to the removal of `member`, and then until its shard replicas have moved
 /// away. The contacted node may be that member, and may exit before it responds.
 pub(super) async fn empty(
-    watch: &mut Watch<'_>,
+    watch: &mut Poller<'_>,
     member: &Member,
     asking: impl Future<Output = Result<(), RequestError>>,
 ) -> Result<(), Failure> {
@@ -104,7 +104,7 @@ pub(super) async fn empty(
 }
 
 /// Waits until the member `name` has the same role in every shard as in the root group.
-pub(super) async fn wait(watch: &mut Watch<'_>, name: &str) -> Result<(), Failure> {
+pub(super) async fn wait(watch: &mut Poller<'_>, name: &str) -> Result<(), Failure> {
     let env = watch.env;
     let (mut last_state, mut moved_at, mut progress) = (None, env.clock.now(), Progress::new());
     loop {

@@ -22,7 +22,7 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The keys that were found under one prefix.
 #[derive(Debug, Default, PartialEq, Eq)]
-struct Measured {
+struct PrefixUsage {
     keys: usize,
     bytes: u64,
     /// True if the prefix may select more keys than were counted.
@@ -93,8 +93,8 @@ pub(crate) fn say(lines: &[String]) {
     lines.iter().for_each(|line| progress::say(&shown::text(line.as_bytes())));
 }
 
-async fn measure(cluster: &Cluster, prefix: &Prefix) -> Result<Measured, String> {
-    let (mut measured, mut after) = (Measured::default(), None);
+async fn measure(cluster: &Cluster, prefix: &Prefix) -> Result<PrefixUsage, String> {
+    let (mut measured, mut after) = (PrefixUsage::default(), None);
     for _ in 0..PAGES_MAX {
         let listing = operations::keys(prefix, after.as_ref(), PAGE_KEYS);
         let page = cluster.call_any(&listing, TIMEOUT).await.map_err(|error| error.to_string())?;
@@ -119,8 +119,8 @@ async fn measure(cluster: &Cluster, prefix: &Prefix) -> Result<Measured, String>
     Ok(measured)
 }
 
-fn sentence(prefix: &Prefix, measured: &Measured) -> String {
-    let Measured { keys, bytes, has_more } = *measured;
+fn sentence(prefix: &Prefix, measured: &PrefixUsage) -> String {
+    let PrefixUsage { keys, bytes, has_more } = *measured;
     let size = size::rounded(bytes);
     let names_database = prefix.db() != 0 || prefix.bytes().is_empty();
     let subject =

@@ -24,13 +24,13 @@ const REPEATED: Duration = Duration::from_secs(20);
 const ANSWERED: Duration = Duration::from_secs(40);
 
 /// Polls the cluster through the specified node, and fails over to the other members.
-pub(crate) struct Watch<'a> {
+pub(crate) struct Poller<'a> {
     pub(crate) env: &'a Env,
     pub(crate) server: &'a Server,
     pub(crate) others: Vec<String>,
 }
 
-impl Watch<'_> {
+impl Poller<'_> {
     fn nodes(&self) -> Nodes {
         let others = self.others.iter().filter(|addr| **addr != self.server.addr);
         Nodes::new(std::iter::once(&self.server.addr).chain(others).cloned().collect())
@@ -52,7 +52,7 @@ impl Watch<'_> {
         self.nodes().on_any(visit).await.ok()
     }
 
-    /// Reads the members like [`Watch::view`], and remembers their addresses for later requests.
+    /// Reads the members like [`Poller::view`], and remembers their addresses for later requests.
     pub(crate) async fn members(&mut self) -> Option<Membership> {
         let membership = self.view(&operations::members()).await?;
         self.others = membership.members.iter().map(|member| member.addr.clone()).collect();

@@ -1,12 +1,12 @@
 //! Describes the irreversible effects of the `quorate shard` commands before they run.
 
 use quorate_api::shards::Slots;
-use quorate_client::http::operations::{self, Growth};
+use quorate_client::http::operations::{self, GrowRequest};
 use quorate_cluster::NEVER_MERGED;
 use quorate_cluster::documents::changes::Changes;
 use quorate_cluster::documents::node::Database;
 
-use super::changes::Watch;
+use super::changes::Poller;
 use crate::failure::Failure;
 
 pub(super) const NO_EMBEDDED_MEMBERS: &str = "Embedded nodes can no longer be members.";
@@ -30,7 +30,7 @@ const FIRST_SPLIT: [&str; 5] = [
 
 /// Returns the side effects of growing to `shards`, which are printed even in non-interactive use.
 pub(super) async fn growth_warnings(
-    watch: &Watch<'_>,
+    watch: &Poller<'_>,
     before: &Changes,
     shards: u64,
 ) -> Vec<String> {
@@ -65,17 +65,17 @@ fn undivided_databases(databases: &[Database]) -> Option<String> {
 }
 
 /// Runs the cluster's checks for `growth`.
-async fn check(watch: &Watch<'_>, growth: Growth<'_>) -> Result<(), Failure> {
+async fn check(watch: &Poller<'_>, growth: GrowRequest<'_>) -> Result<(), Failure> {
     watch.send(&growth.dry_run()).await?;
     Ok(())
 }
 
 pub(super) async fn of_growth(
-    watch: &Watch<'_>,
+    watch: &Poller<'_>,
     before: &Changes,
     (shards, force): (u64, bool),
 ) -> Result<Vec<String>, Failure> {
-    let growth = |force| Growth::Namespace { prefixes: &[], shards, force };
+    let growth = |force| GrowRequest::Namespace { prefixes: &[], shards, force };
     check(watch, growth(force)).await?;
     let current = before.shards_of(&[]).len() as u64;
     if shards <= current {
@@ -97,11 +97,11 @@ pub(super) async fn of_growth(
 }
 
 pub(super) async fn of_split(
-    watch: &Watch<'_>,
+    watch: &Poller<'_>,
     before: &Changes,
     slots: &Slots,
 ) -> Result<Vec<String>, Failure> {
-    check(watch, Growth::Slots(slots)).await?;
+    check(watch, GrowRequest::Slots(slots)).await?;
     if before.owner_of(&slots.to_string()).is_some() {
         return Ok(Vec::new());
     }
@@ -115,7 +115,7 @@ pub(super) async fn of_split(
 }
 
 /// Returns a warning if the cluster has never been balanced. Later balances are reversible.
-pub(super) async fn first_balance_warning(watch: &Watch<'_>) -> Option<&'static str> {
+pub(super) async fn first_balance_warning(watch: &Poller<'_>) -> Option<&'static str> {
     let listed = watch.view(&operations::shards()).await;
     if listed.is_some_and(|list| list.shards.iter().any(|shard| shard.placement.is_some())) {
         return None;
@@ -126,7 +126,7 @@ pub(super) async fn first_balance_warning(watch: &Watch<'_>) -> Option<&'static 
     )
 }
 
-pub(super) async fn of_balance(watch: &Watch<'_>) -> Result<Vec<String>, Failure> {
+pub(super) async fn of_balance(watch: &Poller<'_>) -> Result<Vec<String>, Failure> {
     let Some(warning) = first_balance_warning(watch).await else { return Ok(Vec::new()) };
     let moves = watch.send(&operations::balance(true)).await?.document.moves;
     Ok(moves.into_iter().map(|it| it.text).chain([warning.to_owned()]).collect())

@@ -2,14 +2,14 @@
 //! `grow` with `--prefix` or `--database`.
 
 use quorate_api::prefix::Prefix;
-use quorate_client::http::operations::{self, Growth};
+use quorate_client::http::operations::{self, GrowRequest};
 use quorate_cluster::NEVER_MERGED;
 use quorate_cluster::documents::changes::Changes;
 use quorate_cluster::documents::plan::Plan;
 use quorate_cluster::plan::Change;
 use serde_json::json;
 
-use super::changes::{Watch, plain, shard_map};
+use super::changes::{Poller, plain, shard_map};
 use super::consequences::{CHECKS_PASSED, EVICTS, NO_EMBEDDED_MEMBERS};
 use super::orders::Outcome;
 use super::traffic;
@@ -30,12 +30,12 @@ pub(super) struct Request<'a> {
     pub(super) prefixes: &'a [Prefix],
     /// The number of shards that the namespace will have.
     pub(super) shards: u64,
-    pub(super) growth: Growth<'a>,
+    pub(super) growth: GrowRequest<'a>,
 }
 
 impl<'a> Request<'a> {
     pub(super) fn grow(prefixes: &'a [Prefix], shards: u64, force: bool) -> Self {
-        Self { prefixes, shards, growth: Growth::Namespace { prefixes, shards, force } }
+        Self { prefixes, shards, growth: GrowRequest::Namespace { prefixes, shards, force } }
     }
 
     fn subject(&self) -> String {
@@ -50,7 +50,7 @@ impl<'a> Request<'a> {
     /// slot.
     pub(super) async fn review(
         &self,
-        watch: &Watch<'_>,
+        watch: &Poller<'_>,
         before: &Changes,
         layers: &Layers,
     ) -> Result<Option<Vec<String>>, Failure> {
@@ -98,7 +98,7 @@ impl<'a> Request<'a> {
     /// Starts the operation, and returns the command's result.
     pub(super) async fn execute(
         &self,
-        mut watch: Watch<'_>,
+        mut watch: Poller<'_>,
         waits: bool,
     ) -> Result<Outcome, Failure> {
         watch.send(&self.growth.start()).await?;

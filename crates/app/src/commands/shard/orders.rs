@@ -7,8 +7,8 @@ use quorate_api::limits::SHARDS_MAX;
 use quorate_api::prefix::Prefix;
 use quorate_api::shards::Slots;
 use quorate_api::slot::slot;
-use quorate_client::http::operations::{self, Growth};
-use quorate_client::http::{Done, Operation, Server};
+use quorate_client::http::operations::{self, GrowRequest};
+use quorate_client::http::{EmptyResponse, Operation, Server};
 use quorate_client::progress;
 use quorate_cluster::documents::changes::{Changes, Move};
 use quorate_cluster::documents::shards::Shard;
@@ -16,7 +16,7 @@ use quorate_env::mux::Protocol;
 use quorate_env::real::Executor;
 use serde_json::{Value, json};
 
-use super::changes::{Watch, plain};
+use super::changes::{Poller, plain};
 use super::consequences;
 use super::namespaces::Request;
 use crate::commands::prefixes::PrefixArgs;
@@ -36,7 +36,7 @@ const CANCELLED: &str = "the split was cancelled, either by an operator or becau
                          participating node failed or had to leave";
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-enum Order {
+enum LayoutChange {
     Grow { shards: u64, force: bool },
     Split(Slots),
     Namespace { prefixes: Vec<Prefix>, shards: u64, force: bool },
@@ -45,7 +45,7 @@ enum Order {
     Adopt,
 }
 
-impl Order {
+impl LayoutChange {
     /// Returns the operation as a request that may create or spread a namespace.
     fn request(&self) -> Option<Request<'_>> {
         match self {
@@ -55,14 +55,14 @@ impl Order {
             }
             // The count matters only if the default namespace is whole, and so has one shard.
             Self::Split(slots) if !slots.is_all() => {
-                Some(Request { prefixes: &[], shards: 2, growth: Growth::Slots(slots) })
+                Some(Request { prefixes: &[], shards: 2, growth: GrowRequest::Slots(slots) })
             }
             Self::Split(_) | Self::Balance { .. } | Self::Cancel | Self::Adopt => None,
         }
     }
 }
 
-fn order(layers: &Layers) -> Result<Order, Failure> {
+fn order(layers: &Layers) -> Result<LayoutChange, Failure> {
     let prefixes = PrefixArgs::of(layers).prefixes()?;
     let force = layers.is_on("force")?;
     Ok(match layers.table.name {
@@ -70,17 +70,19 @@ fn order(layers: &Layers) -> Result<Order, Failure> {
             let number = |text: &str| settings::number(text, 1..=SHARDS_MAX as u64);
             let shards = layers.require("number", number, "specify the target number of shards")?;
             if prefixes.is_empty() {
-                Order::Grow { shards, force }
+                LayoutChange::Grow { shards, force }
             } else {
-                Order::Namespace { prefixes, shards, force }
+                LayoutChange::Namespace { prefixes, shards, force }
             }
         }
         "shard split" => match (layers.parse("slots", str::parse)?, layers.get("key")) {
-            (None, None) if !prefixes.is_empty() => Order::Namespace { prefixes, shards: 1, force },
-            (Some(slots), None) if prefixes.is_empty() => Order::Split(slots),
+            (None, None) if !prefixes.is_empty() => {
+                LayoutChange::Namespace { prefixes, shards: 1, force }
+            }
+            (Some(slots), None) if prefixes.is_empty() => LayoutChange::Split(slots),
             (None, Some(key)) if prefixes.is_empty() => {
                 let own = slot(key.text.as_bytes());
-                Order::Split(Slots::all().filter(|slot| slot == own))
+                LayoutChange::Split(Slots::all().filter(|slot| slot == own))
             }
             _ => {
                 return Err(Failure::usage(
@@ -88,9 +90,9 @@ fn order(layers: &Layers) -> Result<Order, Failure> {
                 ));
             }
         },
-        "shard balance" => Order::Balance { dry_run: layers.is_on("dry-run")? },
-        "shard cancel" => Order::Cancel,
-        _ => Order::Adopt,
+        "shard balance" => LayoutChange::Balance { dry_run: layers.is_on("dry-run")? },
+        "shard cancel" => LayoutChange::Cancel,
+        _ => LayoutChange::Adopt,
     })
 }
 
@@ -107,14 +109,14 @@ pub(crate) fn run(
     let (addrs, login) = (tool::addrs(&layers)?, tool::login(&layers)?);
     let (order, waits) = (order(&layers)?, !layers.is_on("no-wait")?);
     let confirmation = Confirmation::of(&layers)?;
-    if order == Order::Adopt && confirmation == Confirmation::Unattended {
+    if order == LayoutChange::Adopt && confirmation == Confirmation::Unattended {
         return Err(Failure::usage(ADOPTION));
     }
     let (output, executor, env) = (output::chosen(&layers)?, Executor::new()?, tls::env(&layers)?);
     executor.run(async {
         let server = Server::first_of(&env, &addrs, login).await.map_err(Failure::unanswered)?;
         let before = server.call(&env, &operations::changes()).await?.document;
-        let mut watch = Watch { env: &env, server: &server, others: addrs.clone() };
+        let mut watch = Poller { env: &env, server: &server, others: addrs.clone() };
         watch.members().await;
         let mut reviewed = None;
         if let Some(request) = order.request() {
@@ -122,7 +124,7 @@ pub(crate) fn run(
         }
         if !confirmation.shows_consequences() {
             reviewed.iter().flatten().for_each(|line| progress::say(&plain(line)));
-        } else if order != (Order::Balance { dry_run: true }) {
+        } else if order != (LayoutChange::Balance { dry_run: true }) {
             // The dry run of a balance has its own output, which lists the moves.
             let consequences = match reviewed {
                 Some(lines) => lines,
@@ -134,7 +136,7 @@ pub(crate) fn run(
             confirmation.ask(&consequences)?;
         }
         let result = match order {
-            Order::Grow { shards, force } => {
+            LayoutChange::Grow { shards, force } => {
                 let warnings = consequences::growth_warnings(&watch, &before, shards).await;
                 if !confirmation.shows_consequences() {
                     warnings.iter().for_each(|line| progress::say(&plain(line)));
@@ -144,14 +146,14 @@ pub(crate) fn run(
                 let outcome = grow(watch, &before, (shards, force), waits).await?;
                 Outcome { fields: output::with(outcome.fields, warning), ..outcome }
             }
-            Order::Namespace { prefixes, shards, force } => {
+            LayoutChange::Namespace { prefixes, shards, force } => {
                 let request = Request::grow(&prefixes, shards, force);
                 request.execute(watch, waits).await.map_err(with_force_flag)?
             }
-            Order::Split(slots) => split(watch, &slots, waits).await?,
-            Order::Balance { dry_run } => balance(watch, dry_run, waits).await?,
-            Order::Cancel => give_up(watch, &operations::cancel_changes()).await?,
-            Order::Adopt => give_up(watch, &operations::adopt_split()).await?,
+            LayoutChange::Split(slots) => split(watch, &slots, waits).await?,
+            LayoutChange::Balance { dry_run } => balance(watch, dry_run, waits).await?,
+            LayoutChange::Cancel => give_up(watch, &operations::cancel_changes()).await?,
+            LayoutChange::Adopt => give_up(watch, &operations::adopt_split()).await?,
         };
         result.show(output, out)
     })
@@ -159,18 +161,18 @@ pub(crate) fn run(
 
 /// Returns the irreversible consequences of `order`. Fails if the cluster would reject it.
 async fn preview(
-    watch: &Watch<'_>,
+    watch: &Poller<'_>,
     before: &Changes,
-    order: &Order,
+    order: &LayoutChange,
 ) -> Result<Vec<String>, Failure> {
     match order {
-        Order::Grow { shards, force } => {
+        LayoutChange::Grow { shards, force } => {
             consequences::of_growth(watch, before, (*shards, *force)).await
         }
-        Order::Split(slots) => consequences::of_split(watch, before, slots).await,
-        Order::Balance { .. } => consequences::of_balance(watch).await,
-        Order::Adopt => consequences::of_adoption(before),
-        Order::Cancel | Order::Namespace { .. } => Ok(Vec::new()),
+        LayoutChange::Split(slots) => consequences::of_split(watch, before, slots).await,
+        LayoutChange::Balance { .. } => consequences::of_balance(watch).await,
+        LayoutChange::Adopt => consequences::of_adoption(before),
+        LayoutChange::Cancel | LayoutChange::Namespace { .. } => Ok(Vec::new()),
     }
 }
 
@@ -216,12 +218,12 @@ fn has(owner: &str, shards: u64) -> String {
 }
 
 async fn grow(
-    mut watch: Watch<'_>,
+    mut watch: Poller<'_>,
     before: &Changes,
     (shards, force): (u64, bool),
     waits: bool,
 ) -> Result<Outcome, Failure> {
-    let growth = Growth::Namespace { prefixes: &[], shards, force };
+    let growth = GrowRequest::Namespace { prefixes: &[], shards, force };
     watch.send(&growth.start()).await.map_err(|error| with_force_flag(error.into()))?;
     let owner = if before.namespaces.is_none() { "the cluster" } else { "the default namespace" };
     let own = |changes: &Changes| changes.shards_of(&[]).len() as u64;
@@ -248,8 +250,8 @@ async fn grow(
     Ok(Outcome::new(done, json!({ "shards": now })))
 }
 
-async fn split(mut watch: Watch<'_>, slots: &Slots, waits: bool) -> Result<Outcome, Failure> {
-    watch.send(&Growth::Slots(slots).start()).await?;
+async fn split(mut watch: Poller<'_>, slots: &Slots, waits: bool) -> Result<Outcome, Failure> {
+    watch.send(&GrowRequest::Slots(slots).start()).await?;
     let slots = slots.to_string();
     if !waits {
         return Ok(Outcome::new(format!("the slots {slots} get a shard of their own"), json!({})));
@@ -263,7 +265,7 @@ async fn split(mut watch: Watch<'_>, slots: &Slots, waits: bool) -> Result<Outco
     Ok(Outcome::new(format!("shard {shard} has the slots {slots}"), json!({ "shard": shard })))
 }
 
-async fn balance(mut watch: Watch<'_>, dry_run: bool, waits: bool) -> Result<Outcome, Failure> {
+async fn balance(mut watch: Poller<'_>, dry_run: bool, waits: bool) -> Result<Outcome, Failure> {
     let planned = watch.send(&operations::balance(dry_run)).await?;
     let moves = &planned.document.moves;
     if waits && !dry_run {
@@ -308,7 +310,10 @@ fn unmade(planned: &[Move], shards: &[Shard]) -> usize {
     planned.iter().filter(is_unmade).count()
 }
 
-async fn give_up(mut watch: Watch<'_>, operation: &Operation<Done>) -> Result<Outcome, Failure> {
+async fn give_up(
+    mut watch: Poller<'_>,
+    operation: &Operation<EmptyResponse>,
+) -> Result<Outcome, Failure> {
     watch.send(operation).await?;
     let changes = watch.until(|_| true).await?;
     let count = changes.shard_count();
@@ -330,7 +335,7 @@ mod tests {
     use super::*;
     use crate::cli;
 
-    fn ordered(args: &str) -> Option<Order> {
+    fn ordered(args: &str) -> Option<LayoutChange> {
         let args = format!("quorate shard {args}");
         let parsed = cli::parse(args.split(' ').map(std::ffi::OsString::from)).unwrap();
         let defaults = Layer::of_defaults(parsed.table);
@@ -349,13 +354,13 @@ mod tests {
 
     #[test]
     fn valid_commands_become_operations_and_invalid_ones_fail() {
-        let split = |slots: &str| Some(Order::Split(slots.parse().unwrap()));
-        assert_eq!(ordered("grow 8 --force"), Some(Order::Grow { shards: 8, force: true }));
+        let split = |slots: &str| Some(LayoutChange::Split(slots.parse().unwrap()));
+        assert_eq!(ordered("grow 8 --force"), Some(LayoutChange::Grow { shards: 8, force: true }));
         assert_eq!(ordered("split --slots 9,1-3"), split("1-3,9"));
         assert_eq!(ordered("split --key bull:{foo}:wait"), split("12182"));
-        assert_eq!(ordered("adopt --yes"), Some(Order::Adopt));
+        assert_eq!(ordered("adopt --yes"), Some(LayoutChange::Adopt));
         let prefixes = vec![Prefix::new(3, "").unwrap()];
-        let namespace = Order::Namespace { prefixes, shards: 1, force: false };
+        let namespace = LayoutChange::Namespace { prefixes, shards: 1, force: false };
         assert_eq!(ordered("split --database 3"), Some(namespace));
         assert_eq!(ordered("split --slots 1 --prefix a"), None);
         for wrong in ["grow 0", "grow 129", "split", "split --slots 1 --key a"] {

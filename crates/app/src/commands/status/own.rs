@@ -2,7 +2,7 @@
 //! version, memory usage and free disk space.
 
 use quorate_api::size;
-use quorate_client::members::{Answer, Members, QueryResult};
+use quorate_client::members::{MemberResponse, Members, QueryResult};
 use quorate_client::redis::connection::{Info, text};
 use quorate_client::report::Report;
 
@@ -33,7 +33,7 @@ pub(crate) struct Row {
 /// No member has that name.
 pub(crate) async fn ask(members: &mut Members, only: Option<&str>) -> Result<Vec<Row>, String> {
     only.map_or(Ok(()), |name| members.keep_only(name))?;
-    let own = |Answer { report, replies }| {
+    let own = |MemberResponse { report, replies }| {
         let info = Info(replies.first().and_then(text).unwrap_or_default());
         let engine = info.get("engine").unwrap_or("-").to_owned();
         SelfReport { report, engine, disk_free_bytes: info.number("disk_free_bytes") }

@@ -159,7 +159,7 @@ impl<'a> Lease<'a> {
             let sent = self.now();
             let answer = self.cluster.ask(&line, &Value::Null, self.step()).await;
             self.is_gone.set(answer.as_ref().is_ok_and(|answer| answer.status == 404));
-            match answer.and_then(http::Answer::success) {
+            match answer.and_then(http::HttpResponse::success) {
                 Ok(_) => {
                     self.until.set(sent + self.ttl);
                     self.failure.take();
@@ -176,7 +176,7 @@ impl<'a> Lease<'a> {
         let Some(token) = self.token.get() else { return };
         let line = format!("GET {}?consistency=linearizable", self.lock);
         let answer = self.cluster.ask(&line, &Value::Null, self.step()).await;
-        if let Ok(lock) = answer.and_then(http::Answer::success) {
+        if let Ok(lock) = answer.and_then(http::HttpResponse::success) {
             self.is_gone.set(lock.pointer("/holder/create_revision") != Some(&json!(token)));
         }
     }

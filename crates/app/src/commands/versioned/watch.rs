@@ -42,14 +42,14 @@ const LOOKS_MAX: usize = 300;
 type Reader = BufReader<Box<dyn Stream>>;
 
 /// Why a stream has ended.
-enum End {
+enum EndReason {
     /// The watch can resume on another node, or later on the same node.
     Broken(String),
     /// The command ends.
     Over(Result<(), Failure>),
 }
 
-impl From<io::Error> for End {
+impl From<io::Error> for EndReason {
     fn from(error: io::Error) -> Self {
         Self::Broken(error.to_string())
     }
@@ -133,8 +133,8 @@ impl Watch<'_> {
             let server = &cluster.server(cluster.nodes.after(changes));
             let why = match self.on(cluster, server).await {
                 Ok(never) => match never {},
-                Err(End::Over(result)) => return result,
-                Err(End::Broken(why)) => format!("{}: {why}", server.addr),
+                Err(EndReason::Over(result)) => return result,
+                Err(EndReason::Broken(why)) => format!("{}: {why}", server.addr),
             };
             let Some(failures) = &mut self.failures else {
                 at_first.push(why);
@@ -156,12 +156,12 @@ impl Watch<'_> {
         &mut self,
         cluster: &Cluster,
         server: &Server,
-    ) -> Result<std::convert::Infallible, End> {
+    ) -> Result<std::convert::Infallible, EndReason> {
         let from = self.from.map(|from| format!("&from={from}")).unwrap_or_default();
         // HTTP/1.0 delivers the events without chunked transfer encoding.
         let line = format!("GET /v1/versioned/watch?{}{from} HTTP/1.0", self.query);
         let sent = in_time(server.send(&cluster.env, &line, &Value::Null)).await?;
-        let mut reader = BufReader::new(sent.map_err(End::Broken)?);
+        let mut reader = BufReader::new(sent.map_err(EndReason::Broken)?);
         let status = read_line(&mut reader).await?;
         if !status.starts_with(b"HTTP/1.") || status.get(8..13) != Some(b" 200 ") {
             return Err(refusal(status, reader).await?);
@@ -177,30 +177,34 @@ impl Watch<'_> {
         }
     }
 
-    fn take(&mut self, name: &[u8], data: &Value) -> Result<(), End> {
+    fn take(&mut self, name: &[u8], data: &Value) -> Result<(), EndReason> {
         match name {
             b"change" | b"progress" => {}
-            b"ended" => return Err(End::Broken(text(data, "reason").map_err(End::Broken)?.into())),
+            b"ended" => {
+                return Err(EndReason::Broken(
+                    text(data, "reason").map_err(EndReason::Broken)?.into(),
+                ));
+            }
             // The node rejects the next request, and reports the reason then.
             b"compacted" => {
-                return Err(End::Broken(
+                return Err(EndReason::Broken(
                     "the watch has fallen behind, and its next revision was compacted".to_owned(),
                 ));
             }
             _ => return Ok(()),
         }
-        let revision = text(data, "revision").map_err(End::Broken)?;
+        let revision = text(data, "revision").map_err(EndReason::Broken)?;
         let revision: u64 = revision.parse().map_err(io::Error::other)?;
         if self.failures != Some(0) && progress::is_shown() {
             progress::say(&format!("watching from revision {}", revision.saturating_add(1)));
         }
         (self.from, self.failures) = (Some(revision.saturating_add(1)), Some(0));
         if name == b"change" {
-            self.print(revision, data).map_err(|error| End::Over(Err(error.into())))?;
+            self.print(revision, data).map_err(|error| EndReason::Over(Err(error.into())))?;
             self.left -= 1;
             self.may_hint.set(false);
         }
-        if self.left == 0 { Err(End::Over(Ok(()))) } else { Ok(()) }
+        if self.left == 0 { Err(EndReason::Over(Ok(()))) } else { Ok(()) }
     }
 
     fn print(&mut self, revision: u64, data: &Value) -> io::Result<()> {
@@ -224,7 +228,7 @@ fn bytes(value: &Value) -> Option<Vec<u8>> {
 }
 
 /// Interprets a response that is not an event stream.
-async fn refusal(mut answer: Vec<u8>, reader: Reader) -> io::Result<End> {
+async fn refusal(mut answer: Vec<u8>, reader: Reader) -> io::Result<EndReason> {
     in_time(reader.take(PROBLEM_BYTES_MAX).read_to_end(&mut answer)).await??;
     let answer = http::read(&answer).map_err(io::Error::other)?;
     let may_pass = answer.status >= 500;
@@ -232,7 +236,7 @@ async fn refusal(mut answer: Vec<u8>, reader: Reader) -> io::Result<End> {
         .success()
         .err()
         .unwrap_or_else(|| "the node's response is not an event stream".to_owned());
-    Ok(if may_pass { End::Broken(why) } else { End::Over(Err(Failure::other(why))) })
+    Ok(if may_pass { EndReason::Broken(why) } else { EndReason::Over(Err(Failure::other(why))) })
 }
 
 /// Reads a complete line. The timeout applies to each read, so that a long line can arrive over a

@@ -6,9 +6,9 @@ use std::path::{Path, PathBuf};
 use super::*;
 use crate::flags::{COMMANDS, GROUPS};
 
-fn advice(args: &[&str]) -> Advice {
+fn advice(args: &[&str]) -> ConnectionFlags {
     let invocation = cli::parse(["quorate"].iter().chain(args).map(OsString::from)).unwrap();
-    Advice::of(invocation.table, &invocation.flags)
+    ConnectionFlags::of(invocation.table, &invocation.flags)
 }
 
 #[test]

@@ -2,7 +2,7 @@
 
 use proptest::prelude::*;
 use proptest::test_runner::Config;
-use quorate::guard::Guards;
+use quorate::guard::AuthConfig;
 use quorate_api::acl::{User, digest};
 
 use super::*;
@@ -185,11 +185,11 @@ fn an_error_names_the_directive_and_gives_advice_without_quoting_secrets() {
 
 #[test]
 fn a_member_advertises_the_listener_for_all_protocols_unless_a_port_is_specified() {
-    let guards = Guards { password: true, cluster_secret: true, insecure: false };
+    let auth_config = AuthConfig { password: true, cluster_secret: true, insecure: false };
     for (advertise, client) in [("h", "h:7400"), ("h:6379", "h:6379")] {
         let variables = [("listen", "0.0.0.0:7400"), ("join", "x"), ("advertise", advertise)];
         let config = translate("requirepass a;bind 127.0.0.1", &variables).unwrap();
-        let addresses = Addresses::check(&layers(&config, &variables), guards).unwrap();
+        let addresses = Addresses::check(&layers(&config, &variables), auth_config).unwrap();
         assert_eq!([addresses.client_addr, addresses.peer_addr], [client, "h:7400"]);
     }
 }

@@ -3,7 +3,7 @@
 use quorate_api::{Api as _, settings};
 use quorate_http::settings::{Change, Setting};
 
-use super::{Keeper, differs, shown};
+use super::{SettingsTask, differs, shown};
 use crate::flags::SERVE;
 use crate::flags::table::{Completion, Flag};
 use crate::settings::layers::{Layers, Source};
@@ -58,7 +58,7 @@ fn description(name: &str) -> &'static str {
     help.unwrap_or_else(|| SERVE.flag(name).map_or("", |flag| flag.help))
 }
 
-impl Keeper {
+impl SettingsTask {
     pub(super) fn setting(&self, name: &str) -> Option<Setting> {
         self.listing().into_iter().find(|setting| setting.name == name)
     }

@@ -8,16 +8,16 @@ use quorate::{Env, Server};
 use quorate_api::settings::{MAX_CONNECTIONS, MAX_MEMORY};
 use quorate_api::status::Role;
 use quorate_api::{Api, size};
-use quorate_backup::{Plan, Schedules};
+use quorate_backup::{Plan, ScheduleRunner};
 use quorate_env::real::memory;
 use quorate_node::Node;
 
 use crate::flags::SERVE;
-use crate::serve::logging::Refilter;
+use crate::serve::logging::SetFilterFn;
 use crate::settings::live::{self, Effect};
 
 /// A running node.
-pub(crate) struct Running {
+pub(crate) struct RunningNode {
     pub(super) env: Env,
     pub(super) node: Node,
     /// The memory of the machine or the control group when the node started.
@@ -26,16 +26,21 @@ pub(crate) struct Running {
     api: Rc<dyn Api>,
     pub(super) resp: Rc<quorate_resp::PerThreadServer>,
     pub(super) http: Arc<quorate_http::Server>,
-    refilter: Refilter,
-    backups: Schedules,
+    refilter: SetFilterFn,
+    backups: ScheduleRunner,
     /// The values of CONFIG at the start.
     defaults: BTreeMap<String, String>,
     /// The values that CONFIG has, unless a client has sent CONFIG SET.
     pub(super) applied: BTreeMap<String, String>,
 }
 
-impl Running {
-    pub(crate) fn new(env: &Env, server: &Server, refilter: Refilter, backups: Schedules) -> Self {
+impl RunningNode {
+    pub(crate) fn new(
+        env: &Env,
+        server: &Server,
+        refilter: SetFilterFn,
+        backups: ScheduleRunner,
+    ) -> Self {
         let (node, (resp, http)) = (server.node().clone(), server.front_ends());
         let defaults = resp.own_settings();
         Self {

@@ -6,7 +6,7 @@ use quorate_api::audit::{Category, Outcome, Record};
 use quorate_http::settings::ChangeRequest;
 use quorate_node::cluster_settings::{MAX_MEMORY, Publication, Update, VALUE_BYTES_MAX};
 
-use super::{Keeper, Origin};
+use super::{Origin, SettingsTask};
 use crate::settings::cluster_wide::BEFORE_JOINING;
 
 /// How far a request may advance the version: a century in milliseconds. That tolerates a wrong
@@ -15,7 +15,7 @@ const VERSION_STEP_MAX: u64 = 100 * 365 * 86_400_000;
 /// How often a node retries a cluster-wide memory limit that it has refused.
 const ADOPT_PAUSE: Duration = Duration::from_secs(5);
 
-impl Keeper {
+impl SettingsTask {
     /// The version for the next cluster-wide change, or `None` outside a cluster. The wall clock
     /// orders changes that were made on different sides of a network partition.
     pub(super) fn next_version(&self) -> Option<u64> {

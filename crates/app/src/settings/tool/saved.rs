@@ -36,7 +36,7 @@ const WRITABLE_BY_OTHERS: u32 = 0o022;
 
 /// The cluster that a command without an address refers to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Fallback {
+pub(super) enum DefaultCluster {
     SavedConnection,
     /// The command has a node's configuration file, and that node listens on the default address.
     LocalNode,
@@ -89,11 +89,12 @@ fn parse(path: &Path) -> Result<Layers, Failure> {
 ///
 /// # Errors
 /// The command needs the saved address, but the file is unusable.
-pub(super) fn apply(given: &mut Layers, fallback: Fallback) -> Result<(), Failure> {
+pub(super) fn apply(given: &mut Layers, fallback: DefaultCluster) -> Result<(), Failure> {
     let table = given.table;
     let has_addr = given.get("addr").is_some();
     // A health probe and a node's file without `listen` both refer to the local node.
-    let is_local = !has_addr && (table.name == HEALTH.name || fallback == Fallback::LocalNode);
+    let is_local =
+        !has_addr && (table.name == HEALTH.name || fallback == DefaultCluster::LocalNode);
     // `backup list` and `backup log` connect only to ask for the location.
     let is_offline = table.flag("place").is_some() && given.get("place").is_some();
     if is_offline {

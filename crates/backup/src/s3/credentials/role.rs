@@ -11,8 +11,8 @@ use rusty_s3::Credentials as Keys;
 
 use self::http::Http;
 use self::provider::Provider;
-use super::cache::Cached;
-use crate::s3::Variables;
+use super::cache::KeyCache;
+use crate::s3::EnvLookup;
 
 /// Without this delay, every S3 request would wait for a failing provider, and add to its load.
 const RETRY_DELAY: SignedDuration = SignedDuration::from_secs(30);
@@ -33,7 +33,7 @@ pub enum RoleSource {
 pub(super) struct Role {
     provider: Provider,
     http: Http,
-    cached: Cached,
+    cached: KeyCache,
 }
 
 impl Role {
@@ -41,12 +41,12 @@ impl Role {
     pub(super) fn new(
         source: RoleSource,
         bucket_region: &str,
-        variable: Variables<'_>,
+        variable: EnvLookup<'_>,
     ) -> Result<Self, String> {
         Ok(Self {
             provider: Provider::new(source, bucket_region, variable)?,
             http: Http::new(variable)?,
-            cached: Cached::with_retry_delay(RETRY_DELAY),
+            cached: KeyCache::with_retry_delay(RETRY_DELAY),
         })
     }
 

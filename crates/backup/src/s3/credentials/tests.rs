@@ -9,15 +9,15 @@ use std::time::Duration;
 use tempfile::TempDir;
 
 use super::*;
-use crate::s3::{Options, Settings, Style};
+use crate::s3::{AddressingStyle, Options, Settings};
 
 const KEYS: &str = "aws_access_key_id = K\naws_secret_access_key = s/+=\n";
 const IN_VARIABLES: [(&str, &str); 2] =
     [("AWS_ACCESS_KEY_ID", "V"), ("AWS_SECRET_ACCESS_KEY", "\"v\"\r")];
 
-struct Home(TempDir);
+struct TempHome(TempDir);
 
-impl Home {
+impl TempHome {
     fn with(credentials: &str, config: &str) -> Self {
         let home = Self(tempfile::tempdir().unwrap());
         fs::create_dir(home.0.path().join(".aws")).unwrap();
@@ -79,7 +79,7 @@ fn every_credentials_format_yields_the_same_keys_in_every_encoding() {
         "Credentials:\n  AccessKeyId: K\n  SecretAccessKey: s/+=\n  SessionToken: t=\n".to_owned(),
         "User name,Access key ID,Secret access key,Session token\nme,K,\"s/+=\",t=\n".to_owned(),
     ];
-    let home = Home::with("", "");
+    let home = TempHome::with("", "");
     for text in forms {
         let windows = format!("\u{feff}{}", text.replace('\n', "\r\n"));
         let wide = Vec::from_iter(windows.encode_utf16().flat_map(u16::to_le_bytes));
@@ -92,7 +92,7 @@ fn every_credentials_format_yields_the_same_keys_in_every_encoding() {
 
 #[test]
 fn a_chosen_password_keeps_all_its_characters() {
-    let home = Home::with("", "");
+    let home = TempHome::with("", "");
     for secret in ["Xy7$kq9'", "my pass #1", "\"ab\"cdefgh"] {
         let keys = |options, variables: &[(&str, &str)]| {
             home.settings(options, variables).unwrap().credentials.keys()
@@ -109,7 +109,7 @@ fn a_chosen_password_keeps_all_its_characters() {
 #[test]
 fn settings_override_variables_and_variables_override_profiles() {
     let with_key = |section: &str, key| format!("[{section}]\n{}", KEYS.replace('K', key));
-    let home = Home::with(
+    let home = TempHome::with(
         &(with_key("default", "D") + &with_key("a", "A")),
         &(with_key("profile a", "no") + &with_key("profile 'b c'", "B") + "aws_session_token=t"),
     );
@@ -133,7 +133,7 @@ fn a_profile_has_region_endpoint_and_style_and_other_services_do_not_count() {
                   s3 =\n  addressing_style = virtual\n  region = no\nregion = after\n\
                   [services mine]\ns3 =\n\tendpoint_url = http://localhost:3\n\
                   sqs =\n\tendpoint_url = http://localhost:4\n";
-    let home = Home::with(&format!("[default]\n{KEYS}[a]\n{KEYS}"), config);
+    let home = TempHome::with(&format!("[default]\n{KEYS}[a]\n{KEYS}"), config);
     let found = |options, variables: &[(&str, &str)]| {
         let Settings { endpoint, region, style, ca, .. } =
             home.settings(options, variables).unwrap();
@@ -141,7 +141,10 @@ fn a_profile_has_region_endpoint_and_style_and_other_services_do_not_count() {
         (endpoint.and_then(|url| url.port()), region, style)
     };
     assert_eq!(found(Options::default(), &IN_VARIABLES), (Some(1), "r".to_owned(), None));
-    assert_eq!(found(profile("a"), &[]), (Some(3), "after".to_owned(), Some(Style::VirtualHost)));
+    assert_eq!(
+        found(profile("a"), &[]),
+        (Some(3), "after".to_owned(), Some(AddressingStyle::VirtualHost))
+    );
     let stronger = [("AWS_DEFAULT_REGION", "v"), ("AWS_ENDPOINT_URL", "http://localhost:5")];
     assert_eq!(found(Options::default(), &stronger), (Some(5), "v".to_owned(), None));
     assert_eq!(found(home.file(KEYS), &[]), (None, "us-east-1".to_owned(), None));
@@ -152,7 +155,7 @@ fn unusable_settings_are_rejected_with_advice_and_without_secrets() {
     let config = "[profile sso]\nsso_session = s\n\
                   [profile role]\nrole_arn = a\nsource_profile = role\n\
                   [profile url]\nendpoint_url = http://me:s/+=@localhost";
-    let home = Home::with(&format!("[role]\n{KEYS}"), config);
+    let home = TempHome::with(&format!("[role]\n{KEYS}"), config);
     let refused = |options, variables: &[(&str, &str)], advice: &str| {
         let text = home.key(options, variables).unwrap_err();
         assert!(text.contains(advice) && !text.contains("s/+="), "{text}");
@@ -171,13 +174,13 @@ fn unusable_settings_are_rejected_with_advice_and_without_secrets() {
     refused(home.file("{\"SecretAccessKey\": \"s/+=\""), &[], "invalid JSON");
     refused(home.file("export AWS_ACCESS_KEY_ID=K AWS_SECRET_ACCESS_KEY=s/+="), &[], "whitespace");
     refused(home.file("Access key ID,Secret access key\nK,s/+=\nL,s/+="), &[], "one data row");
-    let text = Home::with("", "").key(Options::default(), &[]).unwrap_err();
+    let text = TempHome::with("", "").key(Options::default(), &[]).unwrap_err();
     assert!(text.contains("or AWS_ACCESS_KEY_ID"), "{text}");
 }
 
 #[test]
 fn a_file_is_read_anew_each_time_and_a_pipe_only_once() {
-    let home = Home::with(&format!("[default]\n{KEYS}"), "");
+    let home = TempHome::with(&format!("[default]\n{KEYS}"), "");
     let credentials = home.settings(Options::default(), &[]).unwrap().credentials;
     home.write(".aws/credentials", format!("[default]\n{KEYS}aws_session_token = t"));
     assert!(credentials.keys() == Ok(Keys::new_with_token("K", "s/+=", "t")));
@@ -191,7 +194,7 @@ fn a_file_is_read_anew_each_time_and_a_pipe_only_once() {
 
 #[test]
 fn a_program_is_asked_again_when_its_keys_expire_or_are_refused() {
-    let home = Home::with("", "");
+    let home = TempHome::with("", "");
     let print = |key: &str, year: u32| {
         let keys = format!(r#""AccessKeyId": "{key}", "SecretAccessKey": "s""#);
         home.write(

@@ -275,7 +275,7 @@ struct PartState {
 
 impl std::fmt::Debug for BlockReader<'_> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Unpacker").field("header", &self.part.header).finish_non_exhaustive()
+        f.debug_struct("BlockReader").field("header", &self.part.header).finish_non_exhaustive()
     }
 }
 

@@ -7,7 +7,7 @@ use quorate_api::{Args, Call, CommandId, Consistency, OwnedArgs, Reply};
 use super::NamedAclUser;
 use crate::calls::CommandStatsIndex;
 use crate::commands::subcommands;
-use crate::replies::{CommandKind, PendingResponseHandling};
+use crate::replies::{CommandKind, ResponseAction};
 use crate::session::Session;
 use crate::translated::ReplyConversion;
 use crate::words::shown;
@@ -37,7 +37,7 @@ impl Session {
                     idempotency: None,
                 });
                 let (finish, muted) = (ReplyConversion::DryRun(denial), self.muted);
-                self.replies.await_other(PendingResponseHandling::Translated {
+                self.replies.await_other(ResponseAction::Translated {
                     of,
                     finish,
                     due: CommandKind::Read,

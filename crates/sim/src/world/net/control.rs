@@ -12,7 +12,7 @@ pub struct WireControl<'a> {
 
 impl std::fmt::Debug for WireControl<'_> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("WireControl")
+        f.write_str("NetControl")
     }
 }
 

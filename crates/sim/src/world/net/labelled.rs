@@ -15,7 +15,7 @@ pub struct Labelled(pub Arc<dyn Net>, pub Label);
 
 impl std::fmt::Debug for Labelled {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "Labelled({})", self.1)
+        write!(f, "LabelledNet({})", self.1)
     }
 }
 

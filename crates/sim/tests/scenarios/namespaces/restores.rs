@@ -11,7 +11,7 @@ use quorate_backup::archive::{self, ArchiveError, Target};
 use quorate_env::tasks::Task;
 use quorate_node::shards::ShardSplitPhase;
 use quorate_node::{Config, Node};
-use quorate_offline::archive::Replay;
+use quorate_offline::archive::ReplayState;
 use quorate_offline::backup::restore;
 use quorate_sim::cluster::DATA_DIR;
 use quorate_sim::world::Kill;
@@ -182,7 +182,7 @@ fn a_backup_from_any_stage_of_a_split_restores_each_key_once() {
 /// Replays the archive, and returns the numbers of shards, prefixes and keys at `target`.
 fn replay(sim: &Sim, place: &Place, target: Target) -> Result<(u16, usize, u64), ArchiveError> {
     let (cluster, mut count) = (sim.status(1).cluster, 0);
-    let mut take = |state: &Replay| {
+    let mut take = |state: &ReplayState| {
         count += state.keyspace().databases().iter().map(|it| it.keys).sum::<u64>();
         Ok(())
     };

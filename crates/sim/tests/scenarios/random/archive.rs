@@ -15,7 +15,7 @@ use quorate_engine::EngineKind;
 use quorate_env::real::Executor;
 use quorate_env::tasks::Task;
 use quorate_node::Config;
-use quorate_offline::archive::Replay;
+use quorate_offline::archive::ReplayState;
 use quorate_offline::backup::restore_beyond;
 use quorate_sim::cluster::NodeSpec;
 use quorate_sim::observe::Hashing;
@@ -120,7 +120,7 @@ impl Archived {
     }
 
     fn state_at(&self, target: Target, out: &mut Vec<u8>) -> Result<RebuiltState, ArchiveError> {
-        let mut take = |replay: &Replay| replay.write_backup(out);
+        let mut take = |replay: &ReplayState| replay.write_backup(out);
         archive::state_at(&self.place, (&self.cluster(), target), None, &mut take, &mut |_| ())
             .map(|cluster| cluster.root)
     }

@@ -90,7 +90,7 @@ fn a_certificate_of_version_1_names_its_user() {
         files.clients.as_mut().unwrap().user = Some(UserField::CommonName);
         let (acceptor, _) = Acceptor::new(&env, files).unwrap();
         let mut listener = network.host("localhost").listen("localhost:0").unwrap();
-        let net = Secured::new(Arc::new(network.host("client")), client(Some("version-1")));
+        let net = TlsDialer::new(Arc::new(network.host("client")), client(Some("version-1")));
         let connecting = net.connect(&listener.local_addr());
         env.tasks.spawn(Box::pin(async move {
             let mut stream = connecting.await.unwrap();
@@ -208,7 +208,7 @@ fn a_client_says_that_a_port_does_not_speak_tls() {
                 stream.shutdown().await.unwrap();
                 drop(stream.read_to_end(&mut Vec::new()).await);
             }));
-            let net = Secured::new(Arc::new(network.host("client")), client(None));
+            let net = TlsDialer::new(Arc::new(network.host("client")), client(None));
             let error = net.connect(&addr).await.map(drop).unwrap_err();
             assert!(error.to_string().contains("does not speak TLS"), "{error}");
         });

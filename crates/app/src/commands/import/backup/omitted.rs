@@ -7,13 +7,13 @@ use quorate_api::Kind;
 use quorate_api::shards::ShardId;
 use quorate_client::shown;
 use quorate_cluster::content::{self, Content, Coverage};
-use quorate_offline::archive::Replay;
+use quorate_offline::archive::ReplayState;
 
 use crate::commands::content::command_that_shows;
 
 /// The content of all Raft groups that the import omits.
 #[derive(Debug, Default)]
-pub(super) struct Omitted {
+pub(super) struct OmittedData {
     versioned_keys: u64,
     leases: u64,
     /// The RDB files include the function libraries, so the import counts them while it reads.
@@ -37,14 +37,14 @@ enum Handling<'a> {
 
 /// Returns whether an import from a backup restores `content`.
 pub(crate) fn coverage(content: Content) -> Coverage {
-    match Omitted::default().handling(content) {
+    match OmittedData::default().handling(content) {
         Handling::Restored => Coverage::Included,
         Handling::Counted(_) | Handling::Listed(_) | Handling::Named => Coverage::Omitted,
     }
 }
 
-impl Omitted {
-    pub(super) fn add(&mut self, group: &Replay, versioned_keys: u64) -> io::Result<()> {
+impl OmittedData {
+    pub(super) fn add(&mut self, group: &ReplayState, versioned_keys: u64) -> io::Result<()> {
         let keyspace = group.keyspace();
         self.versioned_keys += versioned_keys;
         self.leases += keyspace.versioned().leases;

@@ -8,8 +8,8 @@ use quorate_tls::Connector;
 use serde_json::Value;
 use url::{Host, Url};
 
-use crate::s3::Variables;
-use crate::s3::exchange::{Answer, Exchange, Request, text_of};
+use crate::s3::EnvLookup;
+use crate::s3::exchange::{Exchange, Request, Response, text_of};
 use crate::s3::options::expanded;
 
 /// The one second of most AWS SDKs is too short for agents that first have to ask STS.
@@ -33,7 +33,7 @@ pub(super) fn is_loopback(url: &Url) -> bool {
 }
 
 impl Http {
-    pub(super) fn new(variable: Variables<'_>) -> Result<Self, String> {
+    pub(super) fn new(variable: EnvLookup<'_>) -> Result<Self, String> {
         let name = "AWS_METADATA_SERVICE_TIMEOUT";
         let seconds = variable(name).map_or(Ok(TIMEOUT_SECONDS), |text| text.parse::<u64>());
         let Ok(seconds @ 1..=TIMEOUT_SECONDS_MAX) = seconds else {
@@ -44,7 +44,7 @@ impl Http {
     }
 
     /// Returns the response, whatever its status is.
-    pub(super) fn send(&self, url: Url, request: &Request) -> Result<Answer, String> {
+    pub(super) fn send(&self, url: Url, request: &Request) -> Result<Response, String> {
         #[cfg(test)]
         assert!(is_loopback(&url), "a test may only contact its own mock server");
         let connector = (url.scheme() == "https").then(|| Connector::new(self.ca.as_deref(), None));
@@ -68,7 +68,7 @@ impl Http {
 
 /// Returns the status and the error message of `answer`, without the request's `token`. STS reports
 /// errors as XML, ECS and EC2 as JSON, and the Pod Identity agent as plain text.
-pub(super) fn describe(answer: &Answer, token: &str) -> String {
+pub(super) fn describe(answer: &Response, token: &str) -> String {
     let mut text = if let Some(xml) = answer.xml() {
         let error = xml.descendants().find(|node| node.has_tag_name("Error"));
         let parts = ["Code", "Message"].into_iter().filter_map(|name| text_of(error?, name));

@@ -10,9 +10,9 @@ use url::{Url, form_urlencoded};
 
 use super::RoleSource;
 use super::http::{Http, describe, is_loopback};
-use crate::s3::Variables;
-use crate::s3::credentials::cache::Issued;
-use crate::s3::exchange::{Answer, Request};
+use crate::s3::EnvLookup;
+use crate::s3::credentials::cache::IssuedKeys;
+use crate::s3::exchange::{Request, Response};
 use crate::s3::profile::{self, DEFAULT, Section};
 use crate::s3::settings::{amazon_domain, endpoint, region};
 
@@ -40,7 +40,7 @@ impl Provider {
     pub(super) fn new(
         source: RoleSource,
         bucket_region: &str,
-        variable: Variables<'_>,
+        variable: EnvLookup<'_>,
     ) -> Result<Self, String> {
         let has = |name: &str| variable(name).is_some();
         match source {
@@ -52,7 +52,7 @@ impl Provider {
         }
     }
 
-    fn web_identity(bucket_region: &str, variable: Variables<'_>) -> Result<Self, String> {
+    fn web_identity(bucket_region: &str, variable: EnvLookup<'_>) -> Result<Self, String> {
         let Some((token_file, role_arn)) = variable(WEB_TOKEN_FILE).zip(variable("AWS_ROLE_ARN"))
         else {
             return Err(format!(
@@ -71,7 +71,7 @@ impl Provider {
         Ok(Self::WebIdentity { url, token_file, role_arn, session_name })
     }
 
-    fn container(variable: Variables<'_>) -> Result<Self, String> {
+    fn container(variable: EnvLookup<'_>) -> Result<Self, String> {
         let text = match (variable(RELATIVE_URI), variable(FULL_URI)) {
             (Some(path), _) if path.starts_with('/') => format!("http://{ECS_HOST}{path}"),
             (Some(_), _) => return Err(format!("{RELATIVE_URI} must start with a slash")),
@@ -94,7 +94,7 @@ impl Provider {
         Ok(Self::Container { url, token_file, token })
     }
 
-    fn instance(variable: Variables<'_>) -> Result<Self, String> {
+    fn instance(variable: EnvLookup<'_>) -> Result<Self, String> {
         let lowercase = |name: &str| variable(name).map(|text| text.to_ascii_lowercase());
         if lowercase("AWS_EC2_METADATA_DISABLED").as_deref() == Some("true") {
             return Err("to use the instance's role, unset AWS_EC2_METADATA_DISABLED".to_owned());
@@ -118,7 +118,7 @@ impl Provider {
         }
     }
 
-    pub(super) fn fetch(&self, http: &Http) -> Result<Issued, String> {
+    pub(super) fn fetch(&self, http: &Http) -> Result<IssuedKeys, String> {
         match self {
             Self::WebIdentity { url, token_file, role_arn, session_name } => {
                 let token = read_token(token_file)?;
@@ -151,7 +151,7 @@ impl Provider {
     }
 }
 
-fn configured_url(name: &str, default: &str, variable: Variables<'_>) -> Result<Url, String> {
+fn configured_url(name: &str, default: &str, variable: EnvLookup<'_>) -> Result<Url, String> {
     endpoint(variable(name).as_deref().unwrap_or(default))
         .map_err(|advice| format!("{name} is invalid: {advice}"))
 }
@@ -184,7 +184,7 @@ fn request(method: Method, header: &'static str, value: &str) -> Request {
     request
 }
 
-fn fetch_from_instance(base: &Url, http: &Http) -> Result<Issued, String> {
+fn fetch_from_instance(base: &Url, http: &Http) -> Result<IssuedKeys, String> {
     let send = |path: &str, request: &Request| {
         let mut url = base.clone();
         url.set_path(&format!("{}/latest/{path}", base.path().trim_end_matches('/')));
@@ -210,13 +210,13 @@ fn fetch_from_instance(base: &Url, http: &Http) -> Result<Issued, String> {
 }
 
 /// Returns the first line of a successful response, unless the line is empty.
-fn first_line(answer: &Answer) -> Option<String> {
+fn first_line(answer: &Response) -> Option<String> {
     let line = std::str::from_utf8(&answer.body).ok()?.lines().next()?.trim();
     (answer.status.is_success() && !line.is_empty()).then(|| line.to_owned())
 }
 
 /// Returns the fields of the credentials in an XML or JSON response.
-fn fields(answer: &Answer) -> Option<Section> {
+fn fields(answer: &Response) -> Option<Section> {
     let Some(xml) = answer.xml() else {
         return profile::read(&*answer.body).ok()?.remove(DEFAULT);
     };
@@ -229,11 +229,11 @@ fn fields(answer: &Answer) -> Option<Section> {
 }
 
 /// Parses a response with credentials. EC2 also reports some errors with the status 200.
-fn issued(answer: &Answer, token: &str, advice: &str) -> Result<Issued, String> {
+fn issued(answer: &Response, token: &str, advice: &str) -> Result<IssuedKeys, String> {
     if !answer.status.is_success() {
         return Err(failure(answer, token, advice));
     }
-    match Issued::of(&fields(answer).unwrap_or_default()) {
+    match IssuedKeys::of(&fields(answer).unwrap_or_default()) {
         Ok(Some(issued)) => Ok(issued),
         Ok(None) => Err(format!("unexpected response with {}", failure(answer, token, advice))),
         Err(why) => Err(format!("the response {why}")),
@@ -241,7 +241,7 @@ fn issued(answer: &Answer, token: &str, advice: &str) -> Result<Issued, String> 
 }
 
 /// Describes an error response. `advice` applies unless the provider itself is at fault.
-fn failure(answer: &Answer, token: &str, advice: &str) -> String {
+fn failure(answer: &Response, token: &str, advice: &str) -> String {
     let is_busy = answer.status.is_server_error() || answer.status == StatusCode::TOO_MANY_REQUESTS;
     format!("{}; {}", describe(answer, token), if is_busy { "try again later" } else { advice })
 }

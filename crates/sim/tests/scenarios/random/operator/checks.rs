@@ -10,7 +10,7 @@ use quorate_api::Api as _;
 use quorate_api::status::Wish;
 use quorate_backup::archive::{self, Target};
 use quorate_keyspace::snapshot::export;
-use quorate_offline::archive::Replay;
+use quorate_offline::archive::ReplayState;
 use quorate_sim::resp::Frame;
 
 use super::SECOND;
@@ -126,7 +126,7 @@ pub(super) fn restores_or_raises_alarm(fleet: &mut Fleet) -> Verdict {
 /// Returns the records of all groups at the end of the archive, as text.
 fn restore(fleet: &Fleet) -> Result<String, String> {
     let mut records = Vec::new();
-    let mut take = |replay: &Replay| {
+    let mut take = |replay: &ReplayState| {
         let mut append = |bytes: &[u8]| {
             records.extend_from_slice(bytes);
             ControlFlow::Continue(())
