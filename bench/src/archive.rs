@@ -3,10 +3,10 @@
 
 use std::time::Duration;
 
-use crate::fault::{Context, Fault};
+use crate::fault::{BenchError, Context};
 use crate::fleet::Node;
 use crate::pairs::{self, Case};
-use crate::place::Place;
+use crate::place::TempDir;
 
 const ABOUT: &str = "Sends SET at 50x1, and 8 times as many at 50x16, to three nodes with an archive in \
                      a directory,\nand to three without, in turns.";
@@ -17,16 +17,17 @@ const TARGET: f64 = 1.05;
 /// second.
 const REST: Duration = Duration::from_secs(2);
 
-pub(crate) fn run(args: impl Iterator<Item = String>) -> Result<(), Fault> {
+pub(crate) fn run(args: impl Iterator<Item = String>) -> Result<(), BenchError> {
     let Some(options) = pairs::parse(ABOUT, args)? else { return Ok(()) };
-    let place = Place::new(options.dir.as_deref())?;
+    let place = TempDir::new(options.dir.as_deref())?;
     let backups = place.subdirectory("backups")?;
     let to = backups.display().to_string();
     let flags = ["--backup-to", &to, "--backup-every", "999999d"];
     let without = options.start(&place.subdirectory("without")?, &flags)?;
     let flags = [&flags[..], &["--archive-every", "1s"]].concat();
     let with = options.start(&place.subdirectory("with")?, &flags)?;
-    let files = || Ok::<_, Fault>(std::fs::read_dir(&backups).context("list the archive")?.count());
+    let files =
+        || Ok::<_, BenchError>(std::fs::read_dir(&backups).context("list the archive")?.count());
     std::thread::sleep(REST);
     let seen = std::cell::Cell::new(files()?);
     let after = |nodes: &[Node]| {
@@ -34,7 +35,7 @@ pub(crate) fn run(args: impl Iterator<Item = String>) -> Result<(), Fault> {
         let has_grown = seen.replace(files()?) < seen.get();
         // Check that the archive has grown, because a failing archive would look cheap.
         if std::ptr::eq(nodes, with.as_slice()) && !has_grown {
-            return Err(Fault::new("the archive has not grown"));
+            return Err(BenchError::new("the archive has not grown"));
         }
         Ok(())
     };

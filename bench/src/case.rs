@@ -4,10 +4,10 @@
 use std::fmt;
 
 use crate::flags::Flags;
-use crate::fleet::Kind;
+use crate::fleet::ServerKind;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Work {
+pub(crate) enum Workload {
     Set,
     Get,
     /// GET with and without TLS.
@@ -52,7 +52,7 @@ pub(crate) enum Work {
     HttpGet,
 }
 
-impl Work {
+impl Workload {
     pub(crate) fn writes(self) -> bool {
         !(self.compares_tls() || matches!(self, Self::Get | Self::Lrange | Self::HttpGet))
     }
@@ -111,24 +111,24 @@ impl Work {
 
 /// The node of a fleet that gets the requests.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Ask {
+pub(crate) enum TargetNode {
     Leader,
     Follower,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Contender {
-    pub(crate) kind: Kind,
-    pub(crate) ask: Ask,
+    pub(crate) kind: ServerKind,
+    pub(crate) ask: TargetNode,
 }
 
 impl Contender {
-    const fn new(kind: Kind, ask: Ask) -> Self {
+    const fn new(kind: ServerKind, ask: TargetNode) -> Self {
         Self { kind, ask }
     }
 
-    const fn leader(kind: Kind) -> Self {
-        Self::new(kind, Ask::Leader)
+    const fn leader(kind: ServerKind) -> Self {
+        Self::new(kind, TargetNode::Leader)
     }
 }
 
@@ -138,15 +138,15 @@ impl fmt::Display for Contender {
         match (self.kind.nodes(), self.ask) {
             (1, _) => Ok(()),
             _ if self.kind.dialect().is_none() => Ok(()),
-            (_, Ask::Leader) => f.write_str(", leader"),
-            (_, Ask::Follower) => f.write_str(", follower"),
+            (_, TargetNode::Leader) => f.write_str(", leader"),
+            (_, TargetNode::Follower) => f.write_str(", follower"),
         }
     }
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Case {
-    pub(crate) work: Work,
+    pub(crate) work: Workload,
     pub(crate) connections: usize,
     pub(crate) pipeline: usize,
     pub(crate) contenders: Vec<Contender>,
@@ -161,19 +161,19 @@ impl Case {
 
     /// True for the cases of `--only peers`.
     pub(crate) fn is_beside_peers(&self) -> bool {
-        self.contenders.contains(&Contender::leader(Kind::Valkey3))
+        self.contenders.contains(&Contender::leader(ServerKind::Valkey3))
     }
 
     /// The contender whose CPU time per operation counts as 1.0 for `contender`.
     pub(crate) fn baseline(&self, contender: Contender) -> Contender {
         Contender::leader(match (self.work, contender.kind.nodes()) {
-            _ if self.is_beside_peers() => Kind::Valkey3,
-            (Work::Get, _) => Kind::RedisNone,
-            (Work::GetTls | Work::GetOpenssl, 1) => Kind::Quorate1,
-            (Work::GetTls | Work::GetOpenssl, _) => Kind::Quorate3,
-            (Work::HttpPut | Work::HttpGet, 1) => Kind::Etcd1,
-            (Work::HttpPut | Work::HttpGet, _) => Kind::Etcd3,
-            _ => Kind::RedisAlways,
+            _ if self.is_beside_peers() => ServerKind::Valkey3,
+            (Workload::Get, _) => ServerKind::RedisNone,
+            (Workload::GetTls | Workload::GetOpenssl, 1) => ServerKind::Quorate1,
+            (Workload::GetTls | Workload::GetOpenssl, _) => ServerKind::Quorate3,
+            (Workload::HttpPut | Workload::HttpGet, 1) => ServerKind::Etcd1,
+            (Workload::HttpPut | Workload::HttpGet, _) => ServerKind::Etcd3,
+            _ => ServerKind::RedisAlways,
         })
     }
 }
@@ -185,52 +185,52 @@ impl fmt::Display for Case {
 }
 
 const SET: &[Contender] = &[
-    Contender::leader(Kind::RedisNone),
-    Contender::leader(Kind::RedisAlways),
-    Contender::leader(Kind::Quorate1),
-    Contender::leader(Kind::Quorate3),
-    Contender::leader(Kind::Quorate3Secret),
-    Contender::new(Kind::Quorate3, Ask::Follower),
+    Contender::leader(ServerKind::RedisNone),
+    Contender::leader(ServerKind::RedisAlways),
+    Contender::leader(ServerKind::Quorate1),
+    Contender::leader(ServerKind::Quorate3),
+    Contender::leader(ServerKind::Quorate3Secret),
+    Contender::new(ServerKind::Quorate3, TargetNode::Follower),
 ];
 
 const GET: &[Contender] = &[
-    Contender::leader(Kind::RedisNone),
-    Contender::leader(Kind::Quorate1),
-    Contender::leader(Kind::Quorate3),
-    Contender::leader(Kind::Quorate3Secret),
-    Contender::new(Kind::Quorate3, Ask::Follower),
-    Contender::leader(Kind::Quorate3Lease),
+    Contender::leader(ServerKind::RedisNone),
+    Contender::leader(ServerKind::Quorate1),
+    Contender::leader(ServerKind::Quorate3),
+    Contender::leader(ServerKind::Quorate3Secret),
+    Contender::new(ServerKind::Quorate3, TargetNode::Follower),
+    Contender::leader(ServerKind::Quorate3Lease),
 ];
 
 const TYPES: &[Contender] = &[
-    Contender::leader(Kind::RedisAlways),
-    Contender::leader(Kind::Quorate1),
-    Contender::leader(Kind::Quorate3),
+    Contender::leader(ServerKind::RedisAlways),
+    Contender::leader(ServerKind::Quorate1),
+    Contender::leader(ServerKind::Quorate3),
 ];
 
 /// The alternatives that users would run, and Quorate in one zone and in three zones.
 const PEERS: &[Contender] = &[
-    Contender::leader(Kind::RedisAlways),
-    Contender::leader(Kind::Valkey1),
-    Contender::leader(Kind::Redis3),
-    Contender::leader(Kind::Valkey3),
-    Contender::leader(Kind::Quorate3),
-    Contender::leader(Kind::Quorate3Apart),
-    Contender::new(Kind::Quorate3Apart, Ask::Follower),
+    Contender::leader(ServerKind::RedisAlways),
+    Contender::leader(ServerKind::Valkey1),
+    Contender::leader(ServerKind::Redis3),
+    Contender::leader(ServerKind::Valkey3),
+    Contender::leader(ServerKind::Quorate3),
+    Contender::leader(ServerKind::Quorate3Apart),
+    Contender::new(ServerKind::Quorate3Apart, TargetNode::Follower),
 ];
 
 const TLS: &[Contender] = &[
-    Contender::leader(Kind::Quorate1),
-    Contender::leader(Kind::Quorate1Tls),
-    Contender::leader(Kind::Quorate3),
-    Contender::leader(Kind::Quorate3Tls),
+    Contender::leader(ServerKind::Quorate1),
+    Contender::leader(ServerKind::Quorate1Tls),
+    Contender::leader(ServerKind::Quorate3),
+    Contender::leader(ServerKind::Quorate3Tls),
 ];
 
 const HTTP: &[Contender] = &[
-    Contender::leader(Kind::Etcd1),
-    Contender::leader(Kind::Quorate1),
-    Contender::leader(Kind::Etcd3),
-    Contender::leader(Kind::Quorate3),
+    Contender::leader(ServerKind::Etcd1),
+    Contender::leader(ServerKind::Quorate1),
+    Contender::leader(ServerKind::Etcd3),
+    Contender::leader(ServerKind::Quorate3),
 ];
 
 /// Pairs of connection count and pipeline depth.
@@ -238,24 +238,25 @@ const RESP_CELLS: &[(usize, usize)] = &[(1, 1), (50, 1), (200, 1), (1, 16), (50,
 const PEER_CELLS: &[(usize, usize)] = &[(1, 1), (50, 1), (50, 16)];
 const HTTP_CELLS: &[(usize, usize)] = &[(1, 1), (50, 1), (200, 1)];
 
-pub(crate) const TYPE_WORK: &[Work] = &[Work::Hset, Work::Zadd, Work::Zincrby, Work::Limit];
+pub(crate) const TYPE_WORK: &[Workload] =
+    &[Workload::Hset, Workload::Zadd, Workload::Zincrby, Workload::Limit];
 /// The workloads whose collections take a long time to fill.
-pub(crate) const MORE_WORK: &[Work] = &[
-    Work::HsetLarge,
-    Work::ZaddLarge,
-    Work::Lpush,
-    Work::Rpop,
-    Work::Lrange,
-    Work::Sadd,
-    Work::Spop,
-    Work::Xadd,
-    Work::Xreadgroup,
-    Work::LpushSmall,
-    Work::RpopSmall,
-    Work::SaddSmall,
-    Work::SpopSmall,
-    Work::XaddSmall,
-    Work::XreadgroupSmall,
+pub(crate) const MORE_WORK: &[Workload] = &[
+    Workload::HsetLarge,
+    Workload::ZaddLarge,
+    Workload::Lpush,
+    Workload::Rpop,
+    Workload::Lrange,
+    Workload::Sadd,
+    Workload::Spop,
+    Workload::Xadd,
+    Workload::Xreadgroup,
+    Workload::LpushSmall,
+    Workload::RpopSmall,
+    Workload::SaddSmall,
+    Workload::SpopSmall,
+    Workload::XaddSmall,
+    Workload::XreadgroupSmall,
 ];
 const TYPE_CELLS: &[(usize, usize)] = &[(50, 1), (50, 16)];
 
@@ -273,10 +274,10 @@ pub(crate) fn plan(flags: &Flags) -> Vec<Case> {
         }
     };
     if flags.set {
-        add(Work::Set, SET, RESP_CELLS, QUICK_SET);
+        add(Workload::Set, SET, RESP_CELLS, QUICK_SET);
     }
     if flags.get {
-        add(Work::Get, GET, RESP_CELLS, QUICK_GET);
+        add(Workload::Get, GET, RESP_CELLS, QUICK_GET);
     }
     if flags.types {
         for work in TYPE_WORK {
@@ -287,33 +288,33 @@ pub(crate) fn plan(flags: &Flags) -> Vec<Case> {
         }
     }
     if flags.peers {
-        let with_lease = [PEERS, &[Contender::leader(Kind::Quorate3Lease)]].concat();
-        let with_waitaof = [PEERS, &[Contender::leader(Kind::Valkey3Waitaof)]].concat();
-        add(Work::Set, &with_waitaof, PEER_CELLS, PEER_CELLS);
-        add(Work::Get, &with_lease, PEER_CELLS, PEER_CELLS);
-        add(Work::Limit, &with_waitaof, PEER_CELLS, PEER_CELLS);
+        let with_lease = [PEERS, &[Contender::leader(ServerKind::Quorate3Lease)]].concat();
+        let with_waitaof = [PEERS, &[Contender::leader(ServerKind::Valkey3Waitaof)]].concat();
+        add(Workload::Set, &with_waitaof, PEER_CELLS, PEER_CELLS);
+        add(Workload::Get, &with_lease, PEER_CELLS, PEER_CELLS);
+        add(Workload::Limit, &with_waitaof, PEER_CELLS, PEER_CELLS);
     }
     if flags.jobs {
         // A single job at a time shows the cost of the latency between zones.
         let mut near = PEERS.to_vec();
-        near.retain(|it| it.kind != Kind::Quorate3Apart);
-        add(Work::Jobs, PEERS, &[(1, 1)], &[(1, 1)]);
-        add(Work::Jobs, &near, &[(20, 1)], &[(20, 1)]);
-        add(Work::Backlog, &near, &[(4, 16)], &[(4, 16)]);
+        near.retain(|it| it.kind != ServerKind::Quorate3Apart);
+        add(Workload::Jobs, PEERS, &[(1, 1)], &[(1, 1)]);
+        add(Workload::Jobs, &near, &[(20, 1)], &[(20, 1)]);
+        add(Workload::Backlog, &near, &[(4, 16)], &[(4, 16)]);
     }
     if flags.tls {
-        add(Work::GetTls, TLS, TYPE_CELLS, TYPE_CELLS);
-        add(Work::GetOpenssl, TLS, TYPE_CELLS, TYPE_CELLS);
+        add(Workload::GetTls, TLS, TYPE_CELLS, TYPE_CELLS);
+        add(Workload::GetOpenssl, TLS, TYPE_CELLS, TYPE_CELLS);
     }
     if flags.http || flags.etcd {
         let mut http = HTTP.to_vec();
         http.retain(|it| flags.etcd || !it.kind.is_etcd());
-        add(Work::HttpPut, &http, HTTP_CELLS, QUICK_HTTP);
-        add(Work::HttpGet, &http, HTTP_CELLS, QUICK_HTTP);
+        add(Workload::HttpPut, &http, HTTP_CELLS, QUICK_HTTP);
+        add(Workload::HttpGet, &http, HTTP_CELLS, QUICK_HTTP);
     }
     if !flags.cases.is_empty() {
         cases.retain(|case| flags.cases.iter().any(|part| case.to_string().contains(part)));
-        let ours = Contender::leader(Kind::Quorate3);
+        let ours = Contender::leader(ServerKind::Quorate3);
         for case in cases.iter_mut().filter(|case| !case.work.compares_tls()) {
             let baseline = case.baseline(ours);
             case.contenders.retain(|contender| [baseline, ours].contains(contender));
@@ -322,7 +323,7 @@ pub(crate) fn plan(flags: &Flags) -> Vec<Case> {
     if flags.before.is_some() {
         cases
             .iter_mut()
-            .for_each(|case| case.contenders.push(Contender::leader(Kind::Quorate3Before)));
+            .for_each(|case| case.contenders.push(Contender::leader(ServerKind::Quorate3Before)));
     }
     cases
 }

@@ -6,7 +6,7 @@ use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
-use crate::fault::{Context, Fault};
+use crate::fault::{BenchError, Context};
 
 #[derive(Debug)]
 pub(crate) struct Server {
@@ -19,7 +19,7 @@ impl Server {
     ///
     /// `setpriv` (util-linux) makes the kernel kill the child if this process dies without running
     /// destructors. It is then replaced by the server, so the process id is the server's.
-    pub(crate) fn start(command: &[String], dir: &Path) -> Result<Self, Fault> {
+    pub(crate) fn start(command: &[String], dir: &Path) -> Result<Self, BenchError> {
         let log = dir.join("output");
         let file = File::create(&log).context(format_args!("create {}", log.display()))?;
         let duplicate = file.try_clone().context("duplicate a file")?;
@@ -27,7 +27,7 @@ impl Server {
             Command::new("setpriv").arg("--version").stdout(Stdio::null()).status().is_ok();
         let guard: &[&str] = if guarded { &["setpriv", "--pdeathsig", "KILL", "--"] } else { &[] };
         let mut words = guard.iter().copied().chain(command.iter().map(String::as_str));
-        let program = words.next().ok_or_else(|| Fault::new("an empty command"))?;
+        let program = words.next().ok_or_else(|| BenchError::new("an empty command"))?;
         let mut started = Command::new(program);
         started.args(words).stdin(Stdio::null()).stdout(file).stderr(duplicate).current_dir(dir);
         let child = started.spawn().context(format_args!("start {}", command.join(" ")))?;
@@ -51,10 +51,12 @@ impl Server {
     }
 
     /// If the process has ended, returns an error with the end of its output.
-    pub(crate) fn check(&mut self) -> Result<(), Fault> {
+    pub(crate) fn check(&mut self) -> Result<(), BenchError> {
         match self.child.try_wait().context("wait for a server")? {
             None => Ok(()),
-            Some(status) => Err(Fault::new(format!("a server ended: {status}\n{}", self.output()))),
+            Some(status) => {
+                Err(BenchError::new(format!("a server ended: {status}\n{}", self.output())))
+            }
         }
     }
 
@@ -74,7 +76,7 @@ impl Drop for Server {
 
 /// Returns ports that were free a moment ago. All ports stay bound until the last is chosen, so
 /// they are distinct.
-pub(crate) fn free_ports<const N: usize>() -> Result<[u16; N], Fault> {
+pub(crate) fn free_ports<const N: usize>() -> Result<[u16; N], BenchError> {
     let mut held = Vec::new();
     let mut ports = [0; N];
     for port in &mut ports {

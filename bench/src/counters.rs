@@ -1,8 +1,8 @@
 //! Reads Quorate's counters to compute batch sizes: how many operations share one log entry or one
 //! round of linearizable reads.
 
-use crate::case::Work;
-use crate::fleet::Fleet;
+use crate::case::Workload;
+use crate::fleet::Cluster;
 use crate::http;
 use crate::json;
 
@@ -16,7 +16,7 @@ pub(crate) struct Counters {
 }
 
 /// Reads the counters, or returns `None` for servers that have none.
-pub(crate) fn read(fleet: &Fleet) -> Option<Counters> {
+pub(crate) fn read(fleet: &Cluster) -> Option<Counters> {
     if !fleet.kind.is_quorate() {
         return None;
     }
@@ -31,7 +31,7 @@ pub(crate) fn read(fleet: &Fleet) -> Option<Counters> {
 
 impl Counters {
     /// Operations per batch since `earlier`.
-    pub(crate) fn batch(&self, earlier: &Self, work: Work, operations: u64) -> Option<f64> {
+    pub(crate) fn batch(&self, earlier: &Self, work: Workload, operations: u64) -> Option<f64> {
         let batches = if work.writes() {
             self.entries.saturating_sub(earlier.entries)
         } else {

@@ -15,26 +15,28 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use self::limit::Limit;
-use self::load::{CONNECTIONS, HOT_KEYS, Keys, PIPELINE, Seen, Work, client, load, random_after};
+use self::limit::Cgroup;
+use self::load::{
+    BatchTimes, CONNECTIONS, HOT_KEYS, Keys, PIPELINE, Workload, client, load, random_after,
+};
 use self::options::{HELP, Options};
-use crate::fault::{Context, Fault};
+use crate::fault::{BenchError, Context};
 use crate::fleet::{Node, quorate};
 use crate::http;
 use crate::meter;
-use crate::place::Place;
+use crate::place::TempDir;
 
 const READY_WITHIN: Duration = Duration::from_secs(120);
 
 /// CPU time per command in microseconds, for each kind of work.
-type Costs = Vec<(&'static str, f64)>;
+type CpuCosts = Vec<(&'static str, f64)>;
 
-pub(crate) fn run(args: impl Iterator<Item = String>) -> Result<(), Fault> {
+pub(crate) fn run(args: impl Iterator<Item = String>) -> Result<(), BenchError> {
     let Some(options) = Options::parse(args)? else {
         println!("{HELP}");
         return Ok(());
     };
-    let place = Place::new(options.dir.as_deref())?;
+    let place = TempDir::new(options.dir.as_deref())?;
     println!(
         "{} node(s), {} keys of {} bytes, {CONNECTIONS} connections x pipeline {PIPELINE}, {}",
         options.nodes,
@@ -42,7 +44,7 @@ pub(crate) fn run(args: impl Iterator<Item = String>) -> Result<(), Fault> {
         options.value_bytes,
         place.filesystem()
     );
-    let mut first: Option<Costs> = None;
+    let mut first: Option<CpuCosts> = None;
     for engine in &options.engines {
         let dir = place.subdirectory(engine)?;
         let costs = measure(&options, engine, &dir)?;
@@ -61,20 +63,20 @@ pub(crate) fn run(args: impl Iterator<Item = String>) -> Result<(), Fault> {
 
 /// The nodes of one engine. The order of fields matters: processes must end before their control
 /// groups are removed.
-struct Fleet {
+struct Cluster {
     nodes: Vec<Node>,
     leader: usize,
     dir: PathBuf,
     flags: Vec<String>,
-    limits: Vec<Limit>,
+    limits: Vec<Cgroup>,
 }
 
-impl Fleet {
+impl Cluster {
     fn port(&self) -> u16 {
         self.nodes[self.leader].port
     }
 
-    fn find_leader(&mut self) -> Result<(), Fault> {
+    fn find_leader(&mut self) -> Result<(), BenchError> {
         let end = Instant::now() + READY_WITHIN;
         while Instant::now() < end {
             if let Some(at) = self.nodes.iter().position(|node| quorate::is_leader(node.port)) {
@@ -83,10 +85,10 @@ impl Fleet {
             }
             thread::sleep(Duration::from_millis(5));
         }
-        Err(Fault::new("no leader"))
+        Err(BenchError::new("no leader"))
     }
 
-    fn cpu(&self) -> Result<Vec<meter::Reading>, Fault> {
+    fn cpu(&self) -> Result<Vec<meter::CpuSample>, BenchError> {
         let living = self.nodes.iter().filter(|node| node.server.is_running());
         living.map(|node| meter::read(node.server.pid())).collect()
     }
@@ -96,7 +98,7 @@ impl Fleet {
     }
 
     /// Waits until the processes are nearly idle, because compactions are part of the cost.
-    fn rest(&self) -> Result<(), Fault> {
+    fn rest(&self) -> Result<(), BenchError> {
         for _ in 0..120 {
             let before = self.cpu()?;
             thread::sleep(Duration::from_millis(500));
@@ -120,7 +122,7 @@ impl Fleet {
         self.nodes[at].server.stop();
     }
 
-    fn start(&mut self, options: &Options, at: usize) -> Result<(), Fault> {
+    fn start(&mut self, options: &Options, at: usize) -> Result<(), BenchError> {
         let (id, port) = (format!("n{}", at + 1), self.nodes[at].port);
         let home = self.dir.join(&id);
         self.nodes[at] = quorate::start_one(&options.quorate, &id, &home, port, &self.flags)?;
@@ -147,14 +149,14 @@ fn rss_mib(pid: u32) -> u64 {
 /// cost.
 fn measured(
     options: &Options,
-    fleet: &Fleet,
+    fleet: &Cluster,
     name: &'static str,
-    (work, keys, count): (Work, Keys, u64),
-    costs: &mut Costs,
-) -> Result<(), Fault> {
+    (work, keys, count): (Workload, Keys, u64),
+    costs: &mut CpuCosts,
+) -> Result<(), BenchError> {
     let before = fleet.cpu()?;
     let seen = load(options, fleet.port(), work, keys, count)?;
-    if work == Work::Set {
+    if work == Workload::Set {
         fleet.rest()?;
     }
     let used: Duration = fleet.cpu()?.iter().zip(&before).map(|(now, then)| now.since(then)).sum();
@@ -172,7 +174,7 @@ fn measured(
     Ok(())
 }
 
-fn start(options: &Options, engine: &str, dir: &Path) -> Result<Fleet, Fault> {
+fn start(options: &Options, engine: &str, dir: &Path) -> Result<Cluster, BenchError> {
     let mut flags = Vec::new();
     if engine != "memory" {
         flags = ["--engine", engine, "--cache-size", &options.cache].map(str::to_owned).to_vec();
@@ -182,23 +184,23 @@ fn start(options: &Options, engine: &str, dir: &Path) -> Result<Fleet, Fault> {
     // The memory engine needs all its data in memory, so it gets no limit.
     if let Some(bytes) = options.memory_bytes.filter(|_| engine != "memory") {
         for (at, node) in nodes.iter().enumerate() {
-            let limit = Limit::new(&format!("{engine}-{at}"), bytes)?;
+            let limit = Cgroup::new(&format!("{engine}-{at}"), bytes)?;
             limit.add(node.server.pid())?;
             limits.push(limit);
         }
     }
-    let mut fleet = Fleet { nodes, leader: 0, dir: dir.to_owned(), flags, limits };
+    let mut fleet = Cluster { nodes, leader: 0, dir: dir.to_owned(), flags, limits };
     fleet.find_leader()?;
     Ok(fleet)
 }
 
-fn measure(options: &Options, engine: &str, dir: &Path) -> Result<Costs, Fault> {
+fn measure(options: &Options, engine: &str, dir: &Path) -> Result<CpuCosts, BenchError> {
     let mut fleet = start(options, engine, dir)?;
     println!("{engine}");
-    let (mut costs, written) = (Costs::new(), fleet.written());
+    let (mut costs, written) = (CpuCosts::new(), fleet.written());
     let count = options.keys / options.parts;
     for part in 0..options.parts {
-        let each = (Work::Set, Keys::New(part * count), count);
+        let each = (Workload::Set, Keys::New(part * count), count);
         measured(options, &fleet, "SET, new keys", each, &mut costs)?;
     }
     let payload = (options.keys * (options.value_bytes as u64 + 20) * options.nodes as u64) as f64;
@@ -210,14 +212,14 @@ fn measure(options: &Options, engine: &str, dir: &Path) -> Result<Costs, Fault> 
         meter::peak_kib(pid)? / 1024,
     );
     if options.wants("get") {
-        load(options, fleet.port(), Work::Get, Keys::Hot, HOT_KEYS * 5)?;
+        load(options, fleet.port(), Workload::Get, Keys::Hot, HOT_KEYS * 5)?;
         for (name, keys) in [("GET, hot keys", Keys::Hot), ("GET, any key", Keys::Uniform)] {
-            measured(options, &fleet, name, (Work::Get, keys, options.requests), &mut costs)?;
+            measured(options, &fleet, name, (Workload::Get, keys, options.requests), &mut costs)?;
         }
     }
     if options.wants("set") {
         for (name, keys) in [("SET, hot keys", Keys::Hot), ("SET, any key", Keys::Uniform)] {
-            measured(options, &fleet, name, (Work::Set, keys, options.requests), &mut costs)?;
+            measured(options, &fleet, name, (Workload::Set, keys, options.requests), &mut costs)?;
         }
     }
     if options.wants("beside") {
@@ -239,7 +241,7 @@ fn measure(options: &Options, engine: &str, dir: &Path) -> Result<Costs, Fault> 
 
 /// Measures sequential reads of hot keys on one connection, first alone and then while other
 /// connections read random keys.
-fn hot_beside_cold(options: &Options, fleet: &Fleet) -> Result<(), Fault> {
+fn hot_beside_cold(options: &Options, fleet: &Cluster) -> Result<(), BenchError> {
     let (value, port) = (options.value(), fleet.port());
     for beside in [false, true] {
         let stop = &AtomicBool::new(false);
@@ -252,7 +254,7 @@ fn hot_beside_cold(options: &Options, fleet: &Fleet) -> Result<(), Fault> {
                         random = random_after(random);
                         (random >> 20) % all
                     };
-                    client(port, Work::Get, next, u64::MAX, value, PIPELINE, stop)
+                    client(port, Workload::Get, next, u64::MAX, value, PIPELINE, stop)
                 });
             }
             let mut random = 5;
@@ -260,12 +262,12 @@ fn hot_beside_cold(options: &Options, fleet: &Fleet) -> Result<(), Fault> {
                 random = random_after(random);
                 (random >> 20) % 1000
             };
-            let hot = client(port, Work::Get, next, 10_000, value, 1, &AtomicBool::new(false));
+            let hot = client(port, Workload::Get, next, 10_000, value, 1, &AtomicBool::new(false));
             stop.store(true, Ordering::Relaxed);
             hot
         })?;
         hot.sort();
-        let seen = Seen { operations: 0, elapsed: Duration::ZERO, batches: hot };
+        let seen = BatchTimes { operations: 0, elapsed: Duration::ZERO, batches: hot };
         println!(
             "  one hot GET at a time, {}: p50 {:.3} p99 {:.3} p99.9 {:.3} max {:.3} ms",
             if beside { "beside 4x16 for any key" } else { "alone" },
@@ -279,7 +281,7 @@ fn hot_beside_cold(options: &Options, fleet: &Fleet) -> Result<(), Fault> {
 }
 
 /// Kills and restarts a follower, while nothing else uses the processors, and then all nodes.
-fn restart(options: &Options, fleet: &mut Fleet) -> Result<(), Fault> {
+fn restart(options: &Options, fleet: &mut Cluster) -> Result<(), BenchError> {
     let all: Vec<_> = (0..fleet.nodes.len()).collect();
     if let [_, others @ ..] = &all[..]
         && !others.is_empty()
@@ -292,11 +294,11 @@ fn restart(options: &Options, fleet: &mut Fleet) -> Result<(), Fault> {
 }
 
 /// Polls until `done` returns true, or fails with `what` after a timeout.
-fn until(what: &str, mut done: impl FnMut() -> bool) -> Result<(), Fault> {
+fn until(what: &str, mut done: impl FnMut() -> bool) -> Result<(), BenchError> {
     let end = Instant::now() + READY_WITHIN;
     while !done() {
         if Instant::now() > end {
-            return Err(Fault::new(what));
+            return Err(BenchError::new(what));
         }
         thread::sleep(Duration::from_millis(2));
     }
@@ -305,7 +307,11 @@ fn until(what: &str, mut done: impl FnMut() -> bool) -> Result<(), Fault> {
 
 /// Kills and restarts the nodes `these`. Measures the time until they have opened their data, a
 /// leader exists, and the first of them can read a key and has caught up.
-fn kill_and_start(options: &Options, fleet: &mut Fleet, these: &[usize]) -> Result<(), Fault> {
+fn kill_and_start(
+    options: &Options,
+    fleet: &mut Cluster,
+    these: &[usize],
+) -> Result<(), BenchError> {
     for at in these {
         fleet.stop(*at);
     }
@@ -322,7 +328,7 @@ fn kill_and_start(options: &Options, fleet: &mut Fleet, these: &[usize]) -> Resu
     let led = begun.elapsed().as_secs_f64();
     let (value, never) = (options.value(), AtomicBool::new(false));
     until("no read after the restart", || {
-        client(ports[0], Work::Get, || 4711, 1, &value, 1, &never).is_ok()
+        client(ports[0], Workload::Get, || 4711, 1, &value, 1, &never).is_ok()
     })?;
     let read = begun.elapsed().as_secs_f64();
     until("a node does not catch up", || {

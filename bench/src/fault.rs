@@ -3,15 +3,15 @@
 use std::fmt;
 
 #[derive(Debug, Clone)]
-pub(crate) struct Fault(String);
+pub(crate) struct BenchError(String);
 
-impl Fault {
+impl BenchError {
     pub(crate) fn new(text: impl Into<String>) -> Self {
         Self(text.into())
     }
 }
 
-impl fmt::Display for Fault {
+impl fmt::Display for BenchError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.0)
     }
@@ -19,11 +19,11 @@ impl fmt::Display for Fault {
 
 /// Prefixes an error with the operation that was attempted.
 pub(crate) trait Context<T> {
-    fn context(self, tried: impl fmt::Display) -> Result<T, Fault>;
+    fn context(self, tried: impl fmt::Display) -> Result<T, BenchError>;
 }
 
 impl<T, E: fmt::Display> Context<T> for Result<T, E> {
-    fn context(self, tried: impl fmt::Display) -> Result<T, Fault> {
-        self.map_err(|error| Fault(format!("{tried}: {error}")))
+    fn context(self, tried: impl fmt::Display) -> Result<T, BenchError> {
+        self.map_err(|error| BenchError(format!("{tried}: {error}")))
     }
 }

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::str::FromStr;
 
-use crate::fault::Fault;
+use crate::fault::BenchError;
 
 pub(crate) const HELP: &str = "\
 Measures Quorate beside Redis, Valkey and etcd. See bench/README.md.
@@ -79,7 +79,7 @@ impl Flags {
     }
 }
 
-pub(crate) fn parse(mut args: impl Iterator<Item = String>) -> Result<Action, Fault> {
+pub(crate) fn parse(mut args: impl Iterator<Item = String>) -> Result<Action, BenchError> {
     let mut flags = Flags {
         quick: false,
         check: false,
@@ -103,7 +103,8 @@ pub(crate) fn parse(mut args: impl Iterator<Item = String>) -> Result<Action, Fa
         dir: None,
     };
     while let Some(arg) = args.next() {
-        let mut value = || args.next().ok_or_else(|| Fault::new(format!("{arg} needs a value")));
+        let mut value =
+            || args.next().ok_or_else(|| BenchError::new(format!("{arg} needs a value")));
         match arg.as_str() {
             "--help" | "-h" => return Ok(Action::Help),
             "--quick" => flags.quick = true,
@@ -118,13 +119,13 @@ pub(crate) fn parse(mut args: impl Iterator<Item = String>) -> Result<Action, Fa
             "--before" => flags.before = Some(value()?.into()),
             "--cases" => flags.cases = value()?.split(',').map(str::to_owned).collect(),
             "--dir" => flags.dir = Some(value()?.into()),
-            _ => return Err(Fault::new(format!("unknown argument {arg}\n\n{HELP}"))),
+            _ => return Err(BenchError::new(format!("unknown argument {arg}\n\n{HELP}"))),
         }
     }
     Ok(Action::Run(flags))
 }
 
-fn only(flags: &mut Flags, list: &str) -> Result<(), Fault> {
+fn only(flags: &mut Flags, list: &str) -> Result<(), BenchError> {
     (flags.set, flags.get, flags.types) = (false, false, false);
     (flags.tls, flags.http, flags.etcd) = (false, false, false);
     for word in list.split(',') {
@@ -139,7 +140,7 @@ fn only(flags: &mut Flags, list: &str) -> Result<(), Fault> {
             "jobs" => flags.jobs = true,
             "etcd" => flags.etcd = true,
             _ => {
-                return Err(Fault::new(format!(
+                return Err(BenchError::new(format!(
                     "--only {word}: of set, get, types, tls, http, etcd, memory, peers, jobs"
                 )));
             }
@@ -148,16 +149,16 @@ fn only(flags: &mut Flags, list: &str) -> Result<(), Fault> {
     Ok(())
 }
 
-fn positive<T: FromStr + PartialOrd + From<u8>>(flag: &str, text: &str) -> Result<T, Fault> {
+fn positive<T: FromStr + PartialOrd + From<u8>>(flag: &str, text: &str) -> Result<T, BenchError> {
     let number = text.parse().ok().filter(|number| *number >= T::from(1));
-    number.ok_or_else(|| Fault::new(format!("{flag} {text}: not a number from 1 on")))
+    number.ok_or_else(|| BenchError::new(format!("{flag} {text}: not a number from 1 on")))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn of(line: &str) -> Result<Action, Fault> {
+    fn of(line: &str) -> Result<Action, BenchError> {
         parse(line.split_whitespace().map(str::to_owned))
     }
 

@@ -11,18 +11,18 @@ use std::path::Path;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use crate::case::{Ask, Case};
+use crate::case::{Case, TargetNode};
 use crate::child::Server;
-use crate::fault::Fault;
+use crate::fault::BenchError;
 use crate::flags::Flags;
-use crate::place::Place;
+use crate::place::TempDir;
 use crate::tools::Tools;
 
 const READY_WITHIN: Duration = Duration::from_secs(60);
 const POLL: Duration = Duration::from_millis(50);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Kind {
+pub(crate) enum ServerKind {
     RedisNone,
     RedisAlways,
     /// A primary and two replicas, all with `appendfsync always`.
@@ -49,12 +49,12 @@ pub(crate) enum Kind {
 
 /// How to send requests to a server over HTTP.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Dialect {
+pub(crate) enum HttpDialect {
     Quorate,
     Etcd,
 }
 
-impl Kind {
+impl ServerKind {
     pub(crate) fn name(self) -> &'static str {
         match self {
             Self::RedisNone => "redis, no persistence",
@@ -102,14 +102,14 @@ impl Kind {
     }
 
     pub(crate) fn is_etcd(self) -> bool {
-        self.dialect() == Some(Dialect::Etcd)
+        self.dialect() == Some(HttpDialect::Etcd)
     }
 
     pub(crate) fn is_quorate(self) -> bool {
-        self.dialect() == Some(Dialect::Quorate)
+        self.dialect() == Some(HttpDialect::Quorate)
     }
 
-    pub(crate) fn dialect(self) -> Option<Dialect> {
+    pub(crate) fn dialect(self) -> Option<HttpDialect> {
         match self {
             Self::RedisNone
             | Self::RedisAlways
@@ -124,13 +124,13 @@ impl Kind {
             | Self::Quorate3Secret
             | Self::Quorate1Tls
             | Self::Quorate3Tls
-            | Self::Quorate3Before => Some(Dialect::Quorate),
-            Self::Etcd1 | Self::Etcd3 => Some(Dialect::Etcd),
+            | Self::Quorate3Before => Some(HttpDialect::Quorate),
+            Self::Etcd1 | Self::Etcd3 => Some(HttpDialect::Etcd),
         }
     }
 }
 
-impl Dialect {
+impl HttpDialect {
     pub(crate) fn put(self, port: u16, key: &str, value: &str) -> String {
         match self {
             Self::Quorate => quorate::put_request(port, key, value),
@@ -154,61 +154,68 @@ pub(crate) struct Node {
 }
 
 #[derive(Debug)]
-pub(crate) struct Fleet {
-    pub(crate) kind: Kind,
+pub(crate) struct Cluster {
+    pub(crate) kind: ServerKind,
     pub(crate) nodes: Vec<Node>,
 }
 
-impl Fleet {
-    pub(crate) fn start(kind: Kind, tools: &Tools, dir: &Path, keys: u64) -> Result<Self, Fault> {
+impl Cluster {
+    pub(crate) fn start(
+        kind: ServerKind,
+        tools: &Tools,
+        dir: &Path,
+        keys: u64,
+    ) -> Result<Self, BenchError> {
         let nodes = match kind {
-            Kind::RedisNone => redis::start("redis-server", dir, 1, redis::NO_PERSISTENCE),
-            Kind::RedisAlways | Kind::Redis3 => {
+            ServerKind::RedisNone => redis::start("redis-server", dir, 1, redis::NO_PERSISTENCE),
+            ServerKind::RedisAlways | ServerKind::Redis3 => {
                 redis::start("redis-server", dir, kind.nodes(), redis::APPENDFSYNC_ALWAYS)
             }
-            Kind::Valkey1 | Kind::Valkey3 | Kind::Valkey3Waitaof => {
+            ServerKind::Valkey1 | ServerKind::Valkey3 | ServerKind::Valkey3Waitaof => {
                 redis::start("valkey-server", dir, kind.nodes(), redis::APPENDFSYNC_ALWAYS)
             }
-            Kind::Quorate3Apart => quorate::start_apart(tools, dir, kind.nodes()),
-            Kind::Quorate1 | Kind::Quorate3 => quorate::start(tools, dir, kind.nodes(), &[]),
-            Kind::Quorate3Lease => {
+            ServerKind::Quorate3Apart => quorate::start_apart(tools, dir, kind.nodes()),
+            ServerKind::Quorate1 | ServerKind::Quorate3 => {
+                quorate::start(tools, dir, kind.nodes(), &[])
+            }
+            ServerKind::Quorate3Lease => {
                 quorate::start(tools, dir, kind.nodes(), &["--read-mode", "lease"])
             }
-            Kind::Quorate3Secret => quorate::start_with_secret(tools, dir, kind.nodes()),
-            Kind::Quorate1Tls | Kind::Quorate3Tls => {
+            ServerKind::Quorate3Secret => quorate::start_with_secret(tools, dir, kind.nodes()),
+            ServerKind::Quorate1Tls | ServerKind::Quorate3Tls => {
                 quorate::start_with_tls(tools, dir, kind.nodes())
             }
-            Kind::Quorate3Before => quorate::start_before(tools, dir, kind.nodes()),
-            Kind::Etcd1 | Kind::Etcd3 => etcd::start(dir, kind.nodes()),
+            ServerKind::Quorate3Before => quorate::start_before(tools, dir, kind.nodes()),
+            ServerKind::Etcd1 | ServerKind::Etcd3 => etcd::start(dir, kind.nodes()),
         }?;
         let mut fleet = Self { kind, nodes };
         let leader = fleet.leader()?;
         let port = fleet.nodes[leader].port;
         match kind.dialect() {
-            Some(Dialect::Etcd) => etcd::fill(port, keys)?,
-            Some(Dialect::Quorate) | None => crate::resp::fill(port, keys)?,
+            Some(HttpDialect::Etcd) => etcd::fill(port, keys)?,
+            Some(HttpDialect::Quorate) | None => crate::resp::fill(port, keys)?,
         }
         Ok(fleet)
     }
 
     /// Returns the index of the node that gets the requests. Leaders change under load, so this is
     /// checked before each run.
-    pub(crate) fn node_to(&mut self, ask: Ask) -> Result<usize, Fault> {
+    pub(crate) fn node_to(&mut self, ask: TargetNode) -> Result<usize, BenchError> {
         let leader = self.leader()?;
         Ok(match ask {
-            Ask::Leader => leader,
-            Ask::Follower => (leader + 1) % self.nodes.len(),
+            TargetNode::Leader => leader,
+            TargetNode::Follower => (leader + 1) % self.nodes.len(),
         })
     }
 
     /// Waits until there is a leader.
-    fn leader(&mut self) -> Result<usize, Fault> {
+    fn leader(&mut self) -> Result<usize, BenchError> {
         if self.nodes.len() == 1 {
             return self.nodes[0].server.check().map(|()| 0);
         }
         let is_leader = match self.kind.dialect() {
-            Some(Dialect::Quorate) => quorate::is_leader,
-            Some(Dialect::Etcd) => etcd::is_leader,
+            Some(HttpDialect::Quorate) => quorate::is_leader,
+            Some(HttpDialect::Etcd) => etcd::is_leader,
             None => return Ok(0),
         };
         let end = Instant::now() + READY_WITHIN;
@@ -220,7 +227,7 @@ impl Fleet {
                 }
             }
             if Instant::now() > end {
-                return Err(Fault::new(format!("{}: no leader", self.kind.name())));
+                return Err(BenchError::new(format!("{}: no leader", self.kind.name())));
             }
             thread::sleep(POLL);
         }
@@ -228,13 +235,13 @@ impl Fleet {
 }
 
 /// Waits until `ready` returns true. If the server ends in the meantime, that is the error.
-fn wait_until(node: &mut Node, what: &str, ready: impl Fn(u16) -> bool) -> Result<(), Fault> {
+fn wait_until(node: &mut Node, what: &str, ready: impl Fn(u16) -> bool) -> Result<(), BenchError> {
     let end = Instant::now() + READY_WITHIN;
     while !ready(node.port) {
         node.server.check()?;
         if Instant::now() > end {
             let output = node.server.output();
-            return Err(Fault::new(format!("{what} was not ready in time:\n{output}")));
+            return Err(BenchError::new(format!("{what} was not ready in time:\n{output}")));
         }
         thread::sleep(POLL);
     }
@@ -243,33 +250,33 @@ fn wait_until(node: &mut Node, what: &str, ready: impl Fn(u16) -> bool) -> Resul
 
 /// All fleets of a run. They run at the same time, so that their turns can alternate.
 #[derive(Debug)]
-pub(crate) struct Stable {
-    fleets: Vec<Fleet>,
+pub(crate) struct ClusterSet {
+    fleets: Vec<Cluster>,
 }
 
-impl Stable {
+impl ClusterSet {
     pub(crate) fn start(
         cases: &[Case],
         tools: &Tools,
-        place: &Place,
+        place: &TempDir,
         flags: &Flags,
-    ) -> Result<Self, Fault> {
-        let mut stable = Self { fleets: Vec::new() };
+    ) -> Result<Self, BenchError> {
+        let mut cluster_set = Self { fleets: Vec::new() };
         for contender in cases.iter().flat_map(|case| &case.contenders) {
             let kind = contender.kind;
-            let unable = kind == Kind::Quorate3Lease && !tools.read_mode;
-            if unable || stable.get(kind).is_some() {
+            let unable = kind == ServerKind::Quorate3Lease && !tools.read_mode;
+            if unable || cluster_set.get(kind).is_some() {
                 continue;
             }
             eprintln!("starting {}", kind.name());
             let dir = place.subdirectory(&format!("{kind:?}").to_lowercase())?;
-            stable.fleets.push(Fleet::start(kind, tools, &dir, flags.keys)?);
+            cluster_set.fleets.push(Cluster::start(kind, tools, &dir, flags.keys)?);
         }
-        Ok(stable)
+        Ok(cluster_set)
     }
 
     /// Returns the fleet of this kind, or `None` if the tools for starting it are missing.
-    pub(crate) fn get(&mut self, kind: Kind) -> Option<&mut Fleet> {
+    pub(crate) fn get(&mut self, kind: ServerKind) -> Option<&mut Cluster> {
         self.fleets.iter_mut().find(|fleet| fleet.kind == kind)
     }
 }

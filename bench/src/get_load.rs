@@ -14,10 +14,10 @@ use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
 use rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
 
-use crate::fault::{Context, Fault};
+use crate::fault::{BenchError, Context};
 use crate::fleet::quorate::CA;
 use crate::random::Random;
-use crate::redis_benchmark::{Load, Seen};
+use crate::redis_benchmark::{Load, LoadResult};
 use crate::resp::{self, VALUE_BYTES};
 
 trait Stream: Read + Write {}
@@ -29,7 +29,7 @@ struct Client {
     sent: Option<(u64, Instant)>,
 }
 
-pub(crate) fn run(load: Load) -> Result<Seen, Fault> {
+pub(crate) fn run(load: Load) -> Result<LoadResult, BenchError> {
     let tls = load.is_tls.then(tls_config).transpose()?;
     let clients = (0..load.connections).map(|_| Client::open(load.port, tls.as_ref()));
     let mut clients: Vec<_> = clients.collect::<io::Result<_>>().context("GET load: connect")?;
@@ -43,10 +43,10 @@ pub(crate) fn run(load: Load) -> Result<Seen, Fault> {
             unsent -= count;
         }
     }
-    Ok(Seen::of(load.requests, start.elapsed(), latencies))
+    Ok(LoadResult::of(load.requests, start.elapsed(), latencies))
 }
 
-fn tls_config() -> Result<Arc<ClientConfig>, Fault> {
+fn tls_config() -> Result<Arc<ClientConfig>, BenchError> {
     let mut roots = RootCertStore::empty();
     roots.add(CertificateDer::from_pem_file(CA).context(CA)?).context(CA)?;
     #[expect(deprecated, reason = "the nodes use the same: docs/design/security.md")]

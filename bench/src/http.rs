@@ -17,7 +17,7 @@ pub(crate) struct Connection {
 }
 
 #[derive(Debug)]
-pub(crate) struct Answer<'a> {
+pub(crate) struct Response<'a> {
     pub(crate) status: u16,
     pub(crate) body: &'a [u8],
 }
@@ -32,7 +32,7 @@ impl Connection {
 
     /// Sends a complete request and reads its response. Requests are not pipelined, so nothing is
     /// left in the buffer.
-    pub(crate) fn call(&mut self, request: &[u8]) -> Result<Answer<'_>> {
+    pub(crate) fn call(&mut self, request: &[u8]) -> Result<Response<'_>> {
         self.stream.write_all(request)?;
         self.filled = 0;
         let head_end = loop {
@@ -47,7 +47,7 @@ impl Connection {
         while !is_complete(&self.buffer[start..self.filled], head.length) {
             self.read_more()?;
         }
-        Ok(Answer { status: head.status, body: &self.buffer[start..self.filled] })
+        Ok(Response { status: head.status, body: &self.buffer[start..self.filled] })
     }
 
     fn read_more(&mut self) -> Result<()> {
@@ -65,26 +65,26 @@ impl Connection {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Length {
+enum BodyLength {
     Bytes(usize),
     Chunked,
 }
 
-struct Head {
+struct ResponseHead {
     status: u16,
-    length: Length,
+    length: BodyLength,
 }
 
 /// Returns true if the whole body has arrived. Chunks are not decoded, because only setup requests
 /// have chunked responses, whose bodies are ignored.
-fn is_complete(body: &[u8], length: Length) -> bool {
+fn is_complete(body: &[u8], length: BodyLength) -> bool {
     match length {
-        Length::Bytes(bytes) => body.len() >= bytes,
-        Length::Chunked => body.ends_with(b"\r\n0\r\n\r\n"),
+        BodyLength::Bytes(bytes) => body.len() >= bytes,
+        BodyLength::Chunked => body.ends_with(b"\r\n0\r\n\r\n"),
     }
 }
 
-fn parse_head(bytes: &[u8]) -> Result<Head> {
+fn parse_head(bytes: &[u8]) -> Result<ResponseHead> {
     let strange = |why: &str| Error::new(ErrorKind::InvalidData, why.to_owned());
     let text = std::str::from_utf8(bytes).map_err(|_| strange("a head that is no text"))?;
     let mut lines = text.split("\r\n");
@@ -93,14 +93,14 @@ fn parse_head(bytes: &[u8]) -> Result<Head> {
     let length = lines.find_map(|line| {
         let (name, value) = line.split_once(':')?;
         match name.to_ascii_lowercase().as_str() {
-            "content-length" => value.trim().parse().ok().map(Length::Bytes),
-            "transfer-encoding" => Some(Length::Chunked),
+            "content-length" => value.trim().parse().ok().map(BodyLength::Bytes),
+            "transfer-encoding" => Some(BodyLength::Chunked),
             _ => None,
         }
     });
     match (length, status) {
-        (Some(length), _) => Ok(Head { status, length }),
-        (None, 204 | 304) => Ok(Head { status, length: Length::Bytes(0) }),
+        (Some(length), _) => Ok(ResponseHead { status, length }),
+        (None, 204 | 304) => Ok(ResponseHead { status, length: BodyLength::Bytes(0) }),
         (None, _) => Err(strange("an answer of unknown length")),
     }
 }
@@ -136,9 +136,9 @@ mod tests {
     #[test]
     fn heads_say_how_long_the_body_is() {
         let head = parse_head(b"HTTP/1.1 200 OK\r\nDate: x\r\ncontent-LENGTH: 12").unwrap();
-        assert_eq!((head.status, head.length), (200, Length::Bytes(12)));
+        assert_eq!((head.status, head.length), (200, BodyLength::Bytes(12)));
         let empty = parse_head(b"HTTP/1.1 204 No Content\r\netag: 1").unwrap();
-        assert_eq!(empty.length, Length::Bytes(0));
+        assert_eq!(empty.length, BodyLength::Bytes(0));
         let chunked = parse_head(b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked").unwrap();
         assert!(is_complete(b"2\r\n{}\r\n0\r\n\r\n", chunked.length));
         assert!(!is_complete(b"2\r\n{}\r\n", chunked.length));

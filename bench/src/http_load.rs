@@ -4,23 +4,23 @@ use std::io;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use crate::fault::{Context, Fault};
-use crate::fleet::Dialect;
+use crate::fault::{BenchError, Context};
+use crate::fleet::HttpDialect;
 use crate::http::Connection;
 use crate::random::Random;
-use crate::redis_benchmark::{Load, Seen};
+use crate::redis_benchmark::{Load, LoadResult};
 use crate::resp::VALUE_BYTES;
 
 /// The stack size of each connection's thread. The default would be 2 MiB for each of 200 threads.
 const STACK_BYTES: usize = 128 * 1024;
 
-pub(crate) fn run(load: Load, dialect: Dialect) -> Result<Seen, Fault> {
+pub(crate) fn run(load: Load, dialect: HttpDialect) -> Result<LoadResult, BenchError> {
     let connections: io::Result<Vec<Connection>> =
         (0..load.connections).map(|_| Connection::open(load.port)).collect();
     let connections = connections.context("HTTP load: connect")?;
     let count = u64::try_from(load.connections).context("connections")?;
     let start = Instant::now();
-    let results = thread::scope(|scope| -> Result<Vec<_>, Fault> {
+    let results = thread::scope(|scope| -> Result<Vec<_>, BenchError> {
         let mut handles = Vec::new();
         for (number, connection) in (0..).zip(connections) {
             // If the requests can't be divided evenly, the first connections send one more.
@@ -34,16 +34,16 @@ pub(crate) fn run(load: Load, dialect: Dialect) -> Result<Seen, Fault> {
     let wall = start.elapsed();
     let mut latencies = Vec::new();
     for result in results {
-        let result = result.map_err(|_| Fault::new("a load thread panicked"))?;
+        let result = result.map_err(|_| BenchError::new("a load thread panicked"))?;
         latencies.extend(result.context("HTTP load")?);
     }
-    Ok(Seen::of(load.requests, wall, latencies))
+    Ok(LoadResult::of(load.requests, wall, latencies))
 }
 
 fn ask(
     mut connection: Connection,
     load: Load,
-    dialect: Dialect,
+    dialect: HttpDialect,
     requests: u64,
     seed: u64,
 ) -> io::Result<Vec<Duration>> {

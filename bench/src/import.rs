@@ -8,9 +8,9 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use crate::child::{Server, free_ports};
-use crate::fault::{Context, Fault};
+use crate::fault::{BenchError, Context};
 use crate::fleet::quorate;
-use crate::place::Place;
+use crate::place::TempDir;
 use crate::resp::{self, Connection};
 use crate::sample::median;
 
@@ -39,7 +39,7 @@ struct Options {
 }
 
 /// Returns `None` if only the help was requested.
-fn parse(mut args: impl Iterator<Item = String>) -> Result<Option<Options>, Fault> {
+fn parse(mut args: impl Iterator<Item = String>) -> Result<Option<Options>, BenchError> {
     let quorate = Path::new(env!("CARGO_MANIFEST_DIR")).join("../target/dist/quorate");
     let engine = "memory".to_owned();
     let mut options = Options { keys: 1_000_000, runs: 5, engine, quorate, dir: None };
@@ -47,7 +47,7 @@ fn parse(mut args: impl Iterator<Item = String>) -> Result<Option<Options>, Faul
         if flag == "--help" {
             return Ok(None);
         }
-        let missing = || Fault::new(format!("{flag} needs a value\n{HELP}"));
+        let missing = || BenchError::new(format!("{flag} needs a value\n{HELP}"));
         let value = args.next().ok_or_else(missing)?;
         let both = format!("{flag} {value}");
         match (flag.as_str(), value.as_str()) {
@@ -56,18 +56,18 @@ fn parse(mut args: impl Iterator<Item = String>) -> Result<Option<Options>, Faul
             ("--engine", "memory" | "disk") => options.engine = value,
             ("--quorate", path) => options.quorate = std::fs::canonicalize(path).context(both)?,
             ("--dir", path) => options.dir = Some(path.into()),
-            _ => return Err(Fault::new(format!("unknown argument {both}\n{HELP}"))),
+            _ => return Err(BenchError::new(format!("unknown argument {both}\n{HELP}"))),
         }
     }
     Ok(Some(options))
 }
 
-pub(crate) fn run(args: impl Iterator<Item = String>) -> Result<(), Fault> {
+pub(crate) fn run(args: impl Iterator<Item = String>) -> Result<(), BenchError> {
     let Some(options) = parse(args)? else {
         println!("{HELP}");
         return Ok(());
     };
-    let place = Place::new(options.dir.as_deref())?;
+    let place = TempDir::new(options.dir.as_deref())?;
     write_file(place.path(), options.keys)?;
     let (mut loads, mut imports) = (Vec::new(), CASES.map(|_| Vec::new()));
     for _ in 0..options.runs {
@@ -100,7 +100,7 @@ pub(crate) fn run(args: impl Iterator<Item = String>) -> Result<(), Fault> {
 }
 
 /// Starts redis-server in `dir`, and waits until it has loaded `keys` keys.
-fn start_redis(dir: &Path, keys: u64) -> Result<(Server, Connection), Fault> {
+fn start_redis(dir: &Path, keys: u64) -> Result<(Server, Connection), BenchError> {
     let [port] = free_ports()?;
     let words = ["redis-server", "--bind", "127.0.0.1", "--save", "", "--port", &port.to_string()];
     let mut server = Server::start(&words.map(str::to_owned), dir)?;
@@ -114,11 +114,11 @@ fn start_redis(dir: &Path, keys: u64) -> Result<(Server, Connection), Fault> {
         server.check()?;
         thread::sleep(POLL);
     }
-    Err(Fault::new(format!("redis-server has not loaded its keys:\n{}", server.output())))
+    Err(BenchError::new(format!("redis-server has not loaded its keys:\n{}", server.output())))
 }
 
 /// Makes redis-server write a `dump.rdb` with `keys` keys in `dir`.
-fn write_file(dir: &Path, keys: u64) -> Result<(), Fault> {
+fn write_file(dir: &Path, keys: u64) -> Result<(), BenchError> {
     const BATCH: usize = 1000;
     let (_server, mut connection) = start_redis(dir, 0)?;
     for first in (0..keys).step_by(BATCH) {
@@ -134,11 +134,11 @@ fn import(
     file: &Path,
     dir: &Path,
     (count, compare): (usize, &str),
-) -> Result<f64, Fault> {
+) -> Result<f64, BenchError> {
     let flags = ["--engine".to_owned(), options.engine.clone()];
     let nodes = quorate::start_with(&options.quorate, dir, count, &flags)?;
     let port = nodes.iter().map(|node| node.port).find(|port| quorate::is_leader(*port));
-    let port = port.ok_or_else(|| Fault::new("no node leads"))?;
+    let port = port.ok_or_else(|| BenchError::new("no node leads"))?;
     let mut command = Command::new(&options.quorate);
     command.arg("import").arg(file);
     command.args(["--addr", &format!("127.0.0.1:{port}"), "--compare", compare]);
@@ -148,7 +148,7 @@ fn import(
     let keys = Connection::open(port)?.ask(&["DBSIZE".to_owned()])?;
     if !output.status.success() || keys != options.keys.to_string() {
         let said = String::from_utf8_lossy(&output.stderr);
-        return Err(Fault::new(format!("the import has left {keys} keys: {said}")));
+        return Err(BenchError::new(format!("the import has left {keys} keys: {said}")));
     }
     Ok(seconds)
 }

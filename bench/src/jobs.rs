@@ -4,9 +4,9 @@ use std::io::{Read, Write};
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
-use crate::case::Work;
-use crate::fault::{Context, Fault};
-use crate::redis_benchmark::{Load, Seen};
+use crate::case::Workload;
+use crate::fault::{BenchError, Context};
+use crate::redis_benchmark::{Load, LoadResult};
 
 pub(crate) const FOLDER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/jobs");
 const READY: &[u8] = b"ready\n";
@@ -21,10 +21,10 @@ pub(crate) struct Client {
 
 impl Client {
     /// Returns `None` if the load is not a job queue.
-    pub(crate) fn prepare(load: Load) -> Result<Option<Self>, Fault> {
+    pub(crate) fn prepare(load: Load) -> Result<Option<Self>, BenchError> {
         let mode = match load.work {
-            Work::Jobs => "producers",
-            Work::Backlog => "backlog",
+            Workload::Jobs => "producers",
+            Workload::Backlog => "backlog",
             _ => return Ok(None),
         };
         let mut process = Command::new("node")
@@ -41,12 +41,12 @@ impl Client {
         if matches!(read, Some(Ok(()))) && said == READY {
             return Ok(Some(Self { process, jobs: load.requests }));
         }
-        Err(Fault::new(format!("load.js is not ready: {}", output(process)?)))
+        Err(BenchError::new(format!("load.js is not ready: {}", output(process)?)))
     }
 
-    pub(crate) fn run(mut self) -> Result<Seen, Fault> {
+    pub(crate) fn run(mut self) -> Result<LoadResult, BenchError> {
         // Waiting for the process would close its input.
-        let mut input = self.process.stdin.take().ok_or_else(|| Fault::new("no input"))?;
+        let mut input = self.process.stdin.take().ok_or_else(|| BenchError::new("no input"))?;
         let started = input.write_all(b"start\n");
         // If the process has ended, its own error says more than a broken pipe.
         let said = output(self.process)?;
@@ -55,18 +55,18 @@ impl Client {
         let times = times.collect::<Result<Vec<_>, _>>().context("the output of load.js")?;
         match times.split_first() {
             Some((all, each)) if each.len() as u64 == self.jobs => {
-                Ok(Seen::of(self.jobs, *all, each.to_vec()))
+                Ok(LoadResult::of(self.jobs, *all, each.to_vec()))
             }
-            _ => Err(Fault::new("load.js has not completed every job")),
+            _ => Err(BenchError::new("load.js has not completed every job")),
         }
     }
 }
 
-fn output(process: Child) -> Result<String, Fault> {
+fn output(process: Child) -> Result<String, BenchError> {
     let output = process.wait_with_output().context("wait for load.js")?;
     if !output.status.success() {
         let said = String::from_utf8_lossy(&output.stderr);
-        return Err(Fault::new(format!("load.js: {}: {}", output.status, said.trim())));
+        return Err(BenchError::new(format!("load.js: {}: {}", output.status, said.trim())));
     }
     Ok(String::from_utf8_lossy(&output.stdout).into_owned())
 }

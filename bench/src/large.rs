@@ -1,8 +1,8 @@
 //! Fills the collections that the benchmarked commands modify. There are many small collections and
 //! a few with a million elements, to check that size does not slow down individual commands.
 
-use crate::case::Work;
-use crate::fault::Fault;
+use crate::case::Workload;
+use crate::fault::BenchError;
 use crate::resp::Connection;
 
 /// The minimum number of elements in each large collection at the start of a run.
@@ -11,20 +11,20 @@ pub(crate) const ELEMENTS: u64 = 1_000_000;
 pub(crate) const BATCH: u64 = 500;
 
 /// The collection that `work` uses, and the command that returns its length.
-fn collection(work: Work) -> Option<(&'static str, &'static str)> {
+fn collection(work: Workload) -> Option<(&'static str, &'static str)> {
     match work {
-        Work::Lpush | Work::Rpop | Work::Lrange => Some(("list:large", "LLEN")),
-        Work::HsetLarge => Some(("hash:large", "HLEN")),
-        Work::ZaddLarge => Some(("sorted:large", "ZCARD")),
-        Work::Sadd | Work::Spop => Some(("set:large", "SCARD")),
-        Work::Xadd | Work::Xreadgroup => Some(("stream:large", "XLEN")),
+        Workload::Lpush | Workload::Rpop | Workload::Lrange => Some(("list:large", "LLEN")),
+        Workload::HsetLarge => Some(("hash:large", "HLEN")),
+        Workload::ZaddLarge => Some(("sorted:large", "ZCARD")),
+        Workload::Sadd | Workload::Spop => Some(("set:large", "SCARD")),
+        Workload::Xadd | Workload::Xreadgroup => Some(("stream:large", "XLEN")),
         _ => None,
     }
 }
 
 /// Returns the maximum number of requests of `work` that will still find an element.
-pub(crate) fn requests_max(work: Work, keys: u64) -> u64 {
-    if work == Work::XreadgroupSmall {
+pub(crate) fn requests_max(work: Workload, keys: u64) -> u64 {
+    if work == Workload::XreadgroupSmall {
         return keys;
     }
     if collection(work).is_some() || few(work).is_some() { ELEMENTS / 2 } else { u64::MAX }
@@ -32,32 +32,32 @@ pub(crate) fn requests_max(work: Work, keys: u64) -> u64 {
 
 /// Returns the command that creates the element or small collection with a given number, in the
 /// form that redis-benchmark later changes.
-fn maker(work: Work) -> Option<fn(u64) -> String> {
+fn maker(work: Workload) -> Option<fn(u64) -> String> {
     match work {
-        Work::Hset => Some(|number| format!("HSET hash:{number:012} field value")),
-        Work::Zadd => Some(|number| format!("ZADD small:{number:012} 5 member")),
-        Work::Zincrby => Some(|number| format!("ZADD large {number} member:{number:012}")),
+        Workload::Hset => Some(|number| format!("HSET hash:{number:012} field value")),
+        Workload::Zadd => Some(|number| format!("ZADD small:{number:012} 5 member")),
+        Workload::Zincrby => Some(|number| format!("ZADD large {number} member:{number:012}")),
         _ => None,
     }
 }
 
 /// Returns the command and the elements that recreate a small collection. Pops must not empty the
 /// collection, and pushes must not make it large.
-fn few(work: Work) -> Option<(&'static str, &'static str)> {
+fn few(work: Workload) -> Option<(&'static str, &'static str)> {
     const SOME: &str = "e0 e1 e2 e3 e4 e5 e6 e7 e8 e9 e10 e11 e12 e13 e14 e15";
     match work {
-        Work::LpushSmall => Some(("RPUSH", "element")),
-        Work::RpopSmall => Some(("RPUSH", SOME)),
-        Work::SaddSmall => Some(("SADD", "element")),
-        Work::SpopSmall => Some(("SADD", SOME)),
-        Work::XaddSmall => Some(("XADD", "* field value")),
+        Workload::LpushSmall => Some(("RPUSH", "element")),
+        Workload::RpopSmall => Some(("RPUSH", SOME)),
+        Workload::SaddSmall => Some(("SADD", "element")),
+        Workload::SpopSmall => Some(("SADD", SOME)),
+        Workload::XaddSmall => Some(("XADD", "* field value")),
         _ => None,
     }
 }
 
 /// Adds the missing elements to the collections that `work` uses. Creating one costs more than
 /// changing it, but applications do that less often.
-pub(crate) fn fill(port: u16, work: Work, keys: u64) -> Result<(), Fault> {
+pub(crate) fn fill(port: u16, work: Workload, keys: u64) -> Result<(), BenchError> {
     if let Some(make) = maker(work) {
         for_each_key(port, keys, make)?;
     }
@@ -65,7 +65,7 @@ pub(crate) fn fill(port: u16, work: Work, keys: u64) -> Result<(), Fault> {
         for_each_key(port, keys, |number| format!("DEL few:{number:012}"))?;
         for_each_key(port, keys, |number| format!("{command} few:{number:012} {elements}"))?;
     }
-    if work == Work::XreadgroupSmall {
+    if work == Workload::XreadgroupSmall {
         let entries = ["XADD few:# * field value"; 4];
         let group = ["XGROUP CREATE few:# group 0", "XGROUP CREATECONSUMER few:# group one"];
         for line in ["DEL few:#"].into_iter().chain(entries).chain(group) {
@@ -75,7 +75,7 @@ pub(crate) fn fill(port: u16, work: Work, keys: u64) -> Result<(), Fault> {
     let Some((name, length)) = collection(work) else { return Ok(()) };
     let mut server = Connection::open(port)?;
     let found = server.ask(&[format!("{length} {name}")])?;
-    let found: u64 = found.parse().map_err(|_| Fault::new(format!("{length}: {found}")))?;
+    let found: u64 = found.parse().map_err(|_| BenchError::new(format!("{length}: {found}")))?;
     // In a set, any of the elements may be missing.
     let mut first = if length == "SCARD" && found < ELEMENTS { 0 } else { found };
     while first < ELEMENTS {
@@ -97,7 +97,7 @@ pub(crate) fn fill(port: u16, work: Work, keys: u64) -> Result<(), Fault> {
         })?;
         first = end;
     }
-    if work == Work::Xreadgroup {
+    if work == Workload::Xreadgroup {
         // The new group has not read anything yet.
         server.ask(&[format!("XGROUP DESTROY {name} group")])?;
         server.ask(&[format!("XGROUP CREATE {name} group 0")])?;
@@ -106,7 +106,7 @@ pub(crate) fn fill(port: u16, work: Work, keys: u64) -> Result<(), Fault> {
 }
 
 /// Sends the command that `make` gives for each number below `keys`.
-fn for_each_key(port: u16, keys: u64, make: impl Fn(u64) -> String) -> Result<(), Fault> {
+fn for_each_key(port: u16, keys: u64, make: impl Fn(u64) -> String) -> Result<(), BenchError> {
     let mut server = Connection::open(port)?;
     for first in (0..keys).step_by(usize::try_from(BATCH).unwrap_or(1)) {
         server.ask(&(first..keys.min(first + BATCH)).map(&make).collect::<Vec<_>>())?;

@@ -6,10 +6,10 @@ use std::path::{Path, PathBuf};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use crate::fault::{Context, Fault};
+use crate::fault::{BenchError, Context};
 use crate::fleet::{Node, quorate};
 use crate::meter;
-use crate::place::Place;
+use crate::place::TempDir;
 use crate::resp::Connection;
 use crate::sample::median;
 
@@ -44,7 +44,7 @@ struct Options {
 }
 
 /// Returns `None` if only the help was requested.
-fn parse(mut args: impl Iterator<Item = String>) -> Result<Option<Options>, Fault> {
+fn parse(mut args: impl Iterator<Item = String>) -> Result<Option<Options>, BenchError> {
     let quorate = Path::new(env!("CARGO_MANIFEST_DIR")).join("../target/dist/quorate");
     let mut options = Options { seconds: 180, rows: 10, quorate, dir: None };
     while let Some(flag) = args.next() {
@@ -52,14 +52,14 @@ fn parse(mut args: impl Iterator<Item = String>) -> Result<Option<Options>, Faul
             return Ok(None);
         }
         let value =
-            args.next().ok_or_else(|| Fault::new(format!("{flag} needs a value\n{HELP}")))?;
+            args.next().ok_or_else(|| BenchError::new(format!("{flag} needs a value\n{HELP}")))?;
         let both = format!("{flag} {value}");
         match flag.as_str() {
             "--seconds" => options.seconds = value.parse::<NonZeroU32>().context(both)?.get(),
             "--rows" => options.rows = value.parse::<NonZeroU32>().context(both)?.get(),
             "--quorate" => options.quorate = std::fs::canonicalize(value).context(both)?,
             "--dir" => options.dir = Some(value.into()),
-            _ => return Err(Fault::new(format!("unknown argument {both}\n{HELP}"))),
+            _ => return Err(BenchError::new(format!("unknown argument {both}\n{HELP}"))),
         }
     }
     Ok(Some(options))
@@ -108,18 +108,18 @@ struct Row {
 }
 
 impl Cluster {
-    fn start(options: &Options, place: &Place, engine: &str) -> Result<Self, Fault> {
+    fn start(options: &Options, place: &TempDir, engine: &str) -> Result<Self, BenchError> {
         let flags = ["--engine", engine].map(str::to_owned);
         let nodes = quorate::start_with(&options.quorate, &place.subdirectory(engine)?, 3, &flags)?;
         let follower = nodes.iter().find(|node| !quorate::is_leader(node.port));
         let mut connection =
-            Connection::open(follower.ok_or_else(|| Fault::new("no follower"))?.port)?;
+            Connection::open(follower.ok_or_else(|| BenchError::new("no follower"))?.port)?;
         let group = "XGROUP CREATE events workers 0 MKSTREAM".to_owned();
         let limiter = connection.ask(&[group, format!("SCRIPT LOAD {LIMITER}")])?;
         Ok(Self { nodes, connection, limiter, steps: 0 })
     }
 
-    fn live(&mut self, time: Duration) -> Result<Row, Fault> {
+    fn live(&mut self, time: Duration) -> Result<Row, BenchError> {
         let pids: Vec<_> = self.nodes.iter().map(|node| node.server.pid()).collect();
         let before = pids.iter().map(|pid| meter::read(*pid)).collect::<Result<Vec<_>, _>>()?;
         let (began, mut commands) = (Instant::now(), 0);
@@ -145,12 +145,12 @@ impl Cluster {
     }
 }
 
-pub(crate) fn run(args: impl Iterator<Item = String>) -> Result<(), Fault> {
+pub(crate) fn run(args: impl Iterator<Item = String>) -> Result<(), BenchError> {
     let Some(options) = parse(args)? else {
         println!("{HELP}");
         return Ok(());
     };
-    let place = Place::new(options.dir.as_deref())?;
+    let place = TempDir::new(options.dir.as_deref())?;
     let mut memory = Cluster::start(&options, &place, "memory")?;
     let mut disk = Cluster::start(&options, &place, "disk")?;
     println!(
@@ -162,7 +162,7 @@ pub(crate) fn run(args: impl Iterator<Item = String>) -> Result<(), Fault> {
         let (memory, disk) = thread::scope(|scope| {
             let memory = scope.spawn(|| memory.live(time));
             let disk = disk.live(time);
-            (memory.join().unwrap_or_else(|_| Err(Fault::new("the load has panicked"))), disk)
+            (memory.join().unwrap_or_else(|_| Err(BenchError::new("the load has panicked"))), disk)
         });
         let (memory, disk) = (memory?, disk?);
         let (until, ratio) = (time.as_secs() * u64::from(row), disk.cpu_us / memory.cpu_us);

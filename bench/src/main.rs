@@ -38,7 +38,7 @@ mod versioned;
 
 use std::process::ExitCode;
 
-use fault::Fault;
+use fault::BenchError;
 use flags::{Action, Flags};
 
 fn main() -> ExitCode {
@@ -80,11 +80,12 @@ fn main() -> ExitCode {
     }
 }
 
-/// When this returns, all processes that it has started have ended, because `stable` is dropped.
-fn run(flags: &Flags) -> Result<ExitCode, Fault> {
+/// When this returns, all processes that it has started have ended, because `cluster_set` is
+/// dropped.
+fn run(flags: &Flags) -> Result<ExitCode, BenchError> {
     let cases = case::plan(flags);
     let tools = tools::find(flags, &cases)?;
-    let place = place::Place::new(flags.dir.as_deref())?;
+    let place = place::TempDir::new(flags.dir.as_deref())?;
     eprintln!("data in {} ({})", place.path().display(), place.filesystem());
     if flags.memory {
         memory::run(&tools, &place, flags.requests.unwrap_or(large::ELEMENTS))?;
@@ -92,9 +93,9 @@ fn run(flags: &Flags) -> Result<ExitCode, Fault> {
             return Ok(ExitCode::SUCCESS);
         }
     }
-    let mut stable = fleet::Stable::start(&cases, &tools, &place, flags)?;
-    let results = round::run(&cases, &mut stable, &tools, flags)?;
-    drop(stable);
+    let mut cluster_set = fleet::ClusterSet::start(&cases, &tools, &place, flags)?;
+    let results = round::run(&cases, &mut cluster_set, &tools, flags)?;
+    drop(cluster_set);
     println!("{}", table::render(&results));
     eprint!("{}", table::faults(&results));
     let verdicts = target::judge(&results);

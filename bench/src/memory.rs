@@ -3,11 +3,11 @@
 
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 
-use crate::fault::Fault;
-use crate::fleet::{Fleet, Kind};
+use crate::fault::BenchError;
+use crate::fleet::{Cluster, ServerKind};
 use crate::large::BATCH;
 use crate::meter;
-use crate::place::Place;
+use crate::place::TempDir;
 use crate::resp::Connection;
 use crate::tools::Tools;
 
@@ -25,20 +25,20 @@ const ROWS: &[(&str, &str, usize)] = &[
 ];
 
 /// Measures and prints the table.
-pub(crate) fn run(tools: &Tools, place: &Place, count: u64) -> Result<(), Fault> {
+pub(crate) fn run(tools: &Tools, place: &TempDir, count: u64) -> Result<(), BenchError> {
     println!("{:<28} {:>8} {:>8}", "bytes of memory per", "quorate", "redis");
     for (nth, (name, command, value_bytes)) in ROWS.iter().enumerate() {
         let command = command.replace('$', &"v".repeat(*value_bytes));
-        let [ours, theirs] = [Kind::Quorate1, Kind::RedisNone].map(|kind| {
+        let [ours, theirs] = [ServerKind::Quorate1, ServerKind::RedisNone].map(|kind| {
             let dir = place.subdirectory(&format!("memory-{nth}-{kind:?}"))?;
-            bytes_each(&Fleet::start(kind, tools, &dir, 0)?, &command, count)
+            bytes_each(&Cluster::start(kind, tools, &dir, 0)?, &command, count)
         });
         println!("{name:<28} {:>8} {:>8}", ours?, theirs?);
     }
     Ok(())
 }
 
-fn bytes_each(fleet: &Fleet, command: &str, count: u64) -> Result<u64, Fault> {
+fn bytes_each(fleet: &Cluster, command: &str, count: u64) -> Result<u64, BenchError> {
     let (pid, mut server) = (fleet.nodes[0].server.pid(), Connection::open(fleet.nodes[0].port)?);
     let before_kib = meter::resident_kib(pid)?;
     // In random order: ascending keys would fill the leaves of a tree better.

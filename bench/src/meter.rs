@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::time::Duration;
 
-use crate::fault::{Context, Fault};
+use crate::fault::{BenchError, Context};
 
 /// Ticks per second in `/proc/<pid>/stat`: `USER_HZ`, which is fixed on every architecture that we
 /// support.
@@ -13,16 +13,17 @@ const TICK: Duration = Duration::from_millis(1_000 / TICKS_PER_SECOND);
 
 /// The CPU time of a process at one moment, from two sources.
 #[derive(Debug)]
-pub(crate) struct Reading {
+pub(crate) struct CpuSample {
     /// utime + stime. This includes threads that have ended, but counts in ticks of 10 ms.
     process: Duration,
     /// The CPU time of each thread in nanoseconds, but only for threads that still exist.
     threads: BTreeMap<String, Duration>,
 }
 
-pub(crate) fn read(pid: u32) -> Result<Reading, Fault> {
+pub(crate) fn read(pid: u32) -> Result<CpuSample, BenchError> {
     let stat = fs::read_to_string(format!("/proc/{pid}/stat")).context("read a server's stat")?;
-    let ticks = stat_ticks(&stat).ok_or_else(|| Fault::new(format!("strange stat: {stat}")))?;
+    let ticks =
+        stat_ticks(&stat).ok_or_else(|| BenchError::new(format!("strange stat: {stat}")))?;
     let mut threads = BTreeMap::new();
     for thread in fs::read_dir(format!("/proc/{pid}/task")).context("list a server's threads")? {
         let thread = thread.context("list a server's threads")?;
@@ -31,10 +32,10 @@ pub(crate) fn read(pid: u32) -> Result<Reading, Fault> {
         let nanos = schedstat.split(' ').next().and_then(|it| it.parse().ok()).unwrap_or(0);
         threads.insert(thread.file_name().display().to_string(), Duration::from_nanos(nanos));
     }
-    Ok(Reading { process: TICK * ticks, threads })
+    Ok(CpuSample { process: TICK * ticks, threads })
 }
 
-impl Reading {
+impl CpuSample {
     /// The CPU time of the main thread of process `pid` since `earlier`.
     pub(crate) fn of_main_thread_since(&self, earlier: &Self, pid: u32) -> Duration {
         self.of_thread_since(earlier, &pid.to_string())
@@ -81,21 +82,21 @@ fn stat_ticks(stat: &str) -> Option<u32> {
 }
 
 /// The highest memory use since the start or the last `reset_peak`.
-pub(crate) fn peak_kib(pid: u32) -> Result<u64, Fault> {
+pub(crate) fn peak_kib(pid: u32) -> Result<u64, BenchError> {
     status_kib(pid, "VmHWM:")
 }
 
 /// The current resident memory.
-pub(crate) fn resident_kib(pid: u32) -> Result<u64, Fault> {
+pub(crate) fn resident_kib(pid: u32) -> Result<u64, BenchError> {
     status_kib(pid, "VmRSS:")
 }
 
-fn status_kib(pid: u32, field: &str) -> Result<u64, Fault> {
+fn status_kib(pid: u32, field: &str) -> Result<u64, BenchError> {
     let status =
         fs::read_to_string(format!("/proc/{pid}/status")).context("read a server's status")?;
     let line = status.lines().find_map(|line| line.strip_prefix(field));
     line.and_then(|line| line.split_whitespace().next()?.parse().ok())
-        .ok_or_else(|| Fault::new(format!("no {field} of process {pid}")))
+        .ok_or_else(|| BenchError::new(format!("no {field} of process {pid}")))
 }
 
 /// Resets the peak to the current memory use. If that is not permitted, the peak covers the

@@ -4,8 +4,8 @@
 use std::num::NonZeroU32;
 use std::path::{Path, PathBuf};
 
-use crate::case::Work;
-use crate::fault::{Context, Fault};
+use crate::case::Workload;
+use crate::fault::{BenchError, Context};
 use crate::fleet::{Node, quorate};
 use crate::redis_benchmark::{self, Load};
 use crate::sample::median;
@@ -30,7 +30,7 @@ pub(crate) struct Options {
 pub(crate) fn parse(
     about: &str,
     mut args: impl Iterator<Item = String>,
-) -> Result<Option<Options>, Fault> {
+) -> Result<Option<Options>, BenchError> {
     let quorate = Path::new(env!("CARGO_MANIFEST_DIR")).join("../target/dist/quorate");
     let mut options = Options { requests: 100_000, runs: 5, quorate, dir: None };
     while let Some(flag) = args.next() {
@@ -39,14 +39,14 @@ pub(crate) fn parse(
             return Ok(None);
         }
         let value =
-            args.next().ok_or_else(|| Fault::new(format!("{flag} needs a value\n{FLAGS}")))?;
+            args.next().ok_or_else(|| BenchError::new(format!("{flag} needs a value\n{FLAGS}")))?;
         let both = format!("{flag} {value}");
         match flag.as_str() {
             "--requests" => options.requests = value.parse().context(both)?,
             "--runs" => options.runs = value.parse::<NonZeroU32>().context(both)?.get(),
             "--quorate" => options.quorate = std::fs::canonicalize(value).context(both)?,
             "--dir" => options.dir = Some(value.into()),
-            _ => return Err(Fault::new(format!("unknown argument {both}\n{FLAGS}"))),
+            _ => return Err(BenchError::new(format!("unknown argument {both}\n{FLAGS}"))),
         }
     }
     Ok(Some(options))
@@ -58,11 +58,14 @@ pub(crate) struct Case<'a> {
     pub(crate) requests: u64,
     pub(crate) pipeline: usize,
     /// Waits for background work that the load has caused, whose CPU time also counts.
-    pub(crate) after: &'a dyn Fn(&[Node]) -> Result<(), Fault>,
+    pub(crate) after: &'a dyn Fn(&[Node]) -> Result<(), BenchError>,
 }
 
-pub(crate) fn leader(nodes: &[Node]) -> Result<&Node, Fault> {
-    nodes.iter().find(|node| quorate::is_leader(node.port)).ok_or_else(|| Fault::new("no leader"))
+pub(crate) fn leader(nodes: &[Node]) -> Result<&Node, BenchError> {
+    nodes
+        .iter()
+        .find(|node| quorate::is_leader(node.port))
+        .ok_or_else(|| BenchError::new("no leader"))
 }
 
 impl Options {
@@ -71,9 +74,9 @@ impl Options {
         &self,
         nodes: &[Node],
         Case { requests, pipeline, after }: Case<'_>,
-    ) -> Result<[f64; 4], Fault> {
+    ) -> Result<[f64; 4], BenchError> {
         let Node { server, port } = leader(nodes)?;
-        let (work, port, keys) = (Work::Set, *port, self.requests);
+        let (work, port, keys) = (Workload::Set, *port, self.requests);
         let pids = nodes.iter().map(|node| node.server.pid());
         let before = pids.clone().map(meter::read).collect::<Result<Vec<_>, _>>()?;
         let load = Load { work, port, connections: 50, pipeline, requests, keys, is_tls: false };
@@ -94,7 +97,7 @@ impl Options {
     }
 
     /// Starts three nodes with `flags` in `dir`, and writes the initial keys.
-    pub(crate) fn start(&self, dir: &Path, flags: &[&str]) -> Result<Vec<Node>, Fault> {
+    pub(crate) fn start(&self, dir: &Path, flags: &[&str]) -> Result<Vec<Node>, BenchError> {
         let flags = Vec::from_iter(flags.iter().map(|&flag| flag.to_owned()));
         let nodes = quorate::start_with(&self.quorate, dir, 3, &flags)?;
         resp::fill(leader(&nodes)?.port, self.requests)?;
@@ -106,7 +109,7 @@ impl Options {
         &self,
         [without, with]: [&[Node]; 2],
         case: Case<'_>,
-    ) -> Result<[f64; 4], Fault> {
+    ) -> Result<[f64; 4], BenchError> {
         let mut figures = NAMES.map(|_| Vec::new());
         for _ in 0..self.runs {
             let pairs = self.measure(without, case)?.into_iter().zip(self.measure(with, case)?);

@@ -4,22 +4,22 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use crate::fault::{Context, Fault};
+use crate::fault::{BenchError, Context};
 
 const PREFIX: &str = "quorate-bench-";
 const IN_MEMORY: &[&str] = &["tmpfs", "ramfs"];
 
 /// A temporary data directory, which is removed with its contents on drop.
 #[derive(Debug)]
-pub(crate) struct Place {
+pub(crate) struct TempDir {
     path: PathBuf,
     filesystem: String,
 }
 
-impl Place {
+impl TempDir {
     /// Creates the directory in `wanted`, or else in the first standard temporary directory that is
     /// on a disk.
-    pub(crate) fn new(wanted: Option<&Path>) -> Result<Self, Fault> {
+    pub(crate) fn new(wanted: Option<&Path>) -> Result<Self, BenchError> {
         let mounts = fs::read_to_string("/proc/mounts").context("read /proc/mounts")?;
         let usual = [std::env::temp_dir(), PathBuf::from("/var/tmp")];
         let parents: &[PathBuf] = match wanted {
@@ -37,7 +37,10 @@ impl Place {
             }
         }
         let tried: Vec<_> = parents.iter().map(|it| it.display().to_string()).collect();
-        Err(Fault::new(format!("{} in memory, not on a disk: give --dir", tried.join(" and "))))
+        Err(BenchError::new(format!(
+            "{} in memory, not on a disk: give --dir",
+            tried.join(" and ")
+        )))
     }
 
     pub(crate) fn path(&self) -> &Path {
@@ -48,14 +51,14 @@ impl Place {
         &self.filesystem
     }
 
-    pub(crate) fn subdirectory(&self, name: &str) -> Result<PathBuf, Fault> {
+    pub(crate) fn subdirectory(&self, name: &str) -> Result<PathBuf, BenchError> {
         let path = self.path.join(name);
         fs::create_dir(&path).context(format_args!("create {}", path.display()))?;
         Ok(path)
     }
 }
 
-impl Drop for Place {
+impl Drop for TempDir {
     fn drop(&mut self) {
         if let Err(error) = fs::remove_dir_all(&self.path) {
             eprintln!("left behind: {} ({error})", self.path.display());

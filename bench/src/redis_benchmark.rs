@@ -3,21 +3,21 @@
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
-use crate::case::Work;
-use crate::fault::{Context, Fault};
+use crate::case::Workload;
+use crate::fault::{BenchError, Context};
 use crate::fleet::quorate::CA;
 use crate::large::ELEMENTS;
 use crate::resp::VALUE_BYTES;
 
 /// The results of a load generator.
 #[derive(Debug, Clone, Copy, PartialEq)]
-pub(crate) struct Seen {
+pub(crate) struct LoadResult {
     pub(crate) ops_per_second: f64,
     pub(crate) p50_ms: f64,
     pub(crate) p99_ms: f64,
 }
 
-impl Seen {
+impl LoadResult {
     /// Computes the results for `requests` that took `wall` in total.
     pub(crate) fn of(requests: u64, wall: Duration, mut latencies: Vec<Duration>) -> Self {
         latencies.sort_unstable();
@@ -33,7 +33,7 @@ impl Seen {
 /// One load on one port.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Load {
-    pub(crate) work: Work,
+    pub(crate) work: Workload,
     pub(crate) port: u16,
     pub(crate) connections: usize,
     pub(crate) pipeline: usize,
@@ -51,34 +51,44 @@ const LIMITER: &str = "local count = redis.call('INCR', KEYS[1]) \
 pub(crate) const RANDOM: &str = "__rand_int__";
 
 /// The command for redis-benchmark.
-pub(crate) fn command(load: Load) -> Result<Vec<String>, Fault> {
+pub(crate) fn command(load: Load) -> Result<Vec<String>, BenchError> {
     let line = match load.work {
-        Work::Set => return Ok(vec!["-t".to_owned(), "set".to_owned()]),
-        Work::Hset => format!("HSET hash:{RANDOM} field value"),
-        Work::HsetLarge => format!("HSET hash:large element:{RANDOM} value"),
+        Workload::Set => return Ok(vec!["-t".to_owned(), "set".to_owned()]),
+        Workload::Hset => format!("HSET hash:{RANDOM} field value"),
+        Workload::HsetLarge => format!("HSET hash:large element:{RANDOM} value"),
         // With an unchanged score, the command would change nothing, and redis-server would not
         // write or sync.
-        Work::Zadd => format!("ZADD small:{RANDOM} {RANDOM} member"),
-        Work::ZaddLarge => format!("ZADD sorted:large {RANDOM} element:{RANDOM}"),
-        Work::Zincrby => format!("ZINCRBY large 1 member:{RANDOM}"),
-        Work::Lpush => "LPUSH list:large element".to_owned(),
-        Work::Rpop => "RPOP list:large".to_owned(),
-        Work::Lrange => format!("LRANGE list:large {} {}", ELEMENTS / 2, ELEMENTS / 2 + 99),
-        Work::Sadd => format!("SADD set:large {RANDOM}:{RANDOM}"),
-        Work::Spop => "SPOP set:large".to_owned(),
-        Work::Xadd => "XADD stream:large * field value".to_owned(),
-        Work::Xreadgroup => "XREADGROUP GROUP group one COUNT 1 STREAMS stream:large >".to_owned(),
-        Work::LpushSmall => format!("LPUSH few:{RANDOM} element"),
-        Work::RpopSmall => format!("RPOP few:{RANDOM}"),
-        Work::SaddSmall => format!("SADD few:{RANDOM} {RANDOM}:{RANDOM}"),
-        Work::SpopSmall => format!("SPOP few:{RANDOM}"),
-        Work::XreadgroupSmall => {
+        Workload::Zadd => format!("ZADD small:{RANDOM} {RANDOM} member"),
+        Workload::ZaddLarge => format!("ZADD sorted:large {RANDOM} element:{RANDOM}"),
+        Workload::Zincrby => format!("ZINCRBY large 1 member:{RANDOM}"),
+        Workload::Lpush => "LPUSH list:large element".to_owned(),
+        Workload::Rpop => "RPOP list:large".to_owned(),
+        Workload::Lrange => format!("LRANGE list:large {} {}", ELEMENTS / 2, ELEMENTS / 2 + 99),
+        Workload::Sadd => format!("SADD set:large {RANDOM}:{RANDOM}"),
+        Workload::Spop => "SPOP set:large".to_owned(),
+        Workload::Xadd => "XADD stream:large * field value".to_owned(),
+        Workload::Xreadgroup => {
+            "XREADGROUP GROUP group one COUNT 1 STREAMS stream:large >".to_owned()
+        }
+        Workload::LpushSmall => format!("LPUSH few:{RANDOM} element"),
+        Workload::RpopSmall => format!("RPOP few:{RANDOM}"),
+        Workload::SaddSmall => format!("SADD few:{RANDOM} {RANDOM}:{RANDOM}"),
+        Workload::SpopSmall => format!("SPOP few:{RANDOM}"),
+        Workload::XreadgroupSmall => {
             format!("XREADGROUP GROUP group one COUNT 1 STREAMS few:{RANDOM} >")
         }
-        Work::XaddSmall => format!("XADD few:{RANDOM} * field value"),
-        Work::Limit => format!("EVALSHA {} 1 limit:{RANDOM} 100 60000", load_script(load.port)?),
-        Work::Jobs | Work::Backlog => return Err(Fault::new("redis-benchmark runs no job queue")),
-        Work::Get | Work::GetTls | Work::GetOpenssl | Work::HttpPut | Work::HttpGet => {
+        Workload::XaddSmall => format!("XADD few:{RANDOM} * field value"),
+        Workload::Limit => {
+            format!("EVALSHA {} 1 limit:{RANDOM} 100 60000", load_script(load.port)?)
+        }
+        Workload::Jobs | Workload::Backlog => {
+            return Err(BenchError::new("redis-benchmark runs no job queue"));
+        }
+        Workload::Get
+        | Workload::GetTls
+        | Workload::GetOpenssl
+        | Workload::HttpPut
+        | Workload::HttpGet => {
             return Ok(vec!["-t".to_owned(), "get".to_owned()]);
         }
     };
@@ -86,7 +96,7 @@ pub(crate) fn command(load: Load) -> Result<Vec<String>, Fault> {
 }
 
 /// Loads the limiter's script into the server, and returns its SHA-1.
-fn load_script(port: u16) -> Result<String, Fault> {
+fn load_script(port: u16) -> Result<String, BenchError> {
     let port = port.to_string();
     let output = Command::new("redis-cli")
         .args(["-h", "127.0.0.1", "-p", &port, "SCRIPT", "LOAD", LIMITER])
@@ -94,13 +104,16 @@ fn load_script(port: u16) -> Result<String, Fault> {
         .context("run redis-cli")?;
     let name = String::from_utf8_lossy(&output.stdout).trim().to_owned();
     let is_name = name.len() == 40 && name.bytes().all(|byte| byte.is_ascii_hexdigit());
-    if is_name { Ok(name) } else { Err(Fault::new(format!("SCRIPT LOAD: {name}"))) }
+    if is_name { Ok(name) } else { Err(BenchError::new(format!("SCRIPT LOAD: {name}"))) }
 }
 
-pub(crate) fn run(load: Load) -> Result<Seen, Fault> {
+pub(crate) fn run(load: Load) -> Result<LoadResult, BenchError> {
     let command = command(load)?;
-    let numbers =
-        if matches!(load.work, Work::HsetLarge | Work::ZaddLarge) { ELEMENTS } else { load.keys };
+    let numbers = if matches!(load.work, Workload::HsetLarge | Workload::ZaddLarge) {
+        ELEMENTS
+    } else {
+        load.keys
+    };
     let output = Command::new("redis-benchmark")
         .args(["-h", "127.0.0.1", "--csv"])
         .args(["-p".to_owned(), load.port.to_string()])
@@ -118,14 +131,18 @@ pub(crate) fn run(load: Load) -> Result<Seen, Fault> {
     // output there is invalid.
     let said = String::from_utf8_lossy(&output.stderr);
     if !output.status.success() || !said.trim().is_empty() {
-        return Err(Fault::new(format!("redis-benchmark: {}: {}", output.status, said.trim())));
+        return Err(BenchError::new(format!(
+            "redis-benchmark: {}: {}",
+            output.status,
+            said.trim()
+        )));
     }
     let csv = String::from_utf8_lossy(&output.stdout);
-    parse(&csv).ok_or_else(|| Fault::new(format!("strange output of redis-benchmark: {csv}")))
+    parse(&csv).ok_or_else(|| BenchError::new(format!("strange output of redis-benchmark: {csv}")))
 }
 
 /// Finds the columns by their names in the first line.
-fn parse(csv: &str) -> Option<Seen> {
+fn parse(csv: &str) -> Option<LoadResult> {
     let mut lines = csv.lines().filter(|line| line.starts_with('"'));
     let unquoted = |line: &str| -> Vec<String> {
         line.split(',').map(|field| field.trim_matches('"').to_owned()).collect()
@@ -136,7 +153,7 @@ fn parse(csv: &str) -> Option<Seen> {
         let at = names.iter().position(|it| it == name)?;
         values.get(at)?.parse().ok()
     };
-    Some(Seen {
+    Some(LoadResult {
         ops_per_second: field("rps")?,
         p50_ms: field("p50_latency_ms")?,
         p99_ms: field("p99_latency_ms")?,
@@ -150,7 +167,7 @@ mod tests {
     #[test]
     fn csv_is_read_by_column_names() {
         let csv = "\"test\",\"rps\",\"avg_latency_ms\",\"min_latency_ms\",\"p50_latency_ms\",\"p95_latency_ms\",\"p99_latency_ms\",\"max_latency_ms\"\n\"SET\",\"71428.57\",\"0.356\",\"0.096\",\"0.335\",\"0.551\",\"0.903\",\"1.119\"\n";
-        let seen = Seen { ops_per_second: 71428.57, p50_ms: 0.335, p99_ms: 0.903 };
+        let seen = LoadResult { ops_per_second: 71428.57, p50_ms: 0.335, p99_ms: 0.903 };
         assert_eq!(parse(csv), Some(seen));
         assert_eq!(parse("WARNING: nothing\n"), None);
     }

@@ -11,8 +11,8 @@ use std::time::Duration;
 
 use tokio::runtime::Runtime;
 
-use crate::fault::{Context, Fault};
-use crate::redis_benchmark::Seen;
+use crate::fault::{BenchError, Context};
+use crate::redis_benchmark::LoadResult;
 use crate::resp_load::{self, Request, Run};
 use crate::sample::median;
 use cluster::Cluster;
@@ -28,7 +28,7 @@ struct Comparison {
     keys: Vec<String>,
 }
 
-pub(crate) fn run(args: impl Iterator<Item = String>) -> Result<(), Fault> {
+pub(crate) fn run(args: impl Iterator<Item = String>) -> Result<(), BenchError> {
     let Some(options) = Options::parse(args)? else {
         println!("{HELP}");
         return Ok(());
@@ -49,11 +49,11 @@ pub(crate) fn run(args: impl Iterator<Item = String>) -> Result<(), Fault> {
     }
     let faults =
         Vec::from_iter(results.into_iter().filter_map(Result::err).map(|it| it.to_string()));
-    if faults.is_empty() { Ok(()) } else { Err(Fault::new(faults.join("\n"))) }
+    if faults.is_empty() { Ok(()) } else { Err(BenchError::new(faults.join("\n"))) }
 }
 
 impl Comparison {
-    fn rates(&self) -> Result<(), Fault> {
+    fn rates(&self) -> Result<(), BenchError> {
         let Options { connections, threads, duration, .. } = self.options;
         for cluster in &self.options.clusters {
             let set = Request::set(cluster.waitaof);
@@ -70,7 +70,12 @@ impl Comparison {
     }
 
     /// Alternates between the clusters, so that background load affects all of them.
-    fn case(&self, command: &str, run: Run, request: fn(&Cluster) -> Request) -> Result<(), Fault> {
+    fn case(
+        &self,
+        command: &str,
+        run: Run,
+        request: fn(&Cluster) -> Request,
+    ) -> Result<(), BenchError> {
         let case = format!("{command} {}x{}", run.connections, run.pipeline);
         let mut rows = Vec::from_iter(self.options.clusters.iter().map(|it| (it, Vec::new())));
         for _ in 0..self.options.runs {
@@ -83,8 +88,9 @@ impl Comparison {
             }
         }
         for (cluster, samples) in rows {
-            let of =
-                |field: fn(&Seen) -> f64| median(samples.iter().map(field)).unwrap_or_default();
+            let of = |field: fn(&LoadResult) -> f64| {
+                median(samples.iter().map(field)).unwrap_or_default()
+            };
             let (rate, p50, p99) =
                 (of(|it| it.ops_per_second), of(|it| it.p50_ms), of(|it| it.p99_ms));
             println!("| {case} | {} | {rate:.0} | {p50:.2} | {p99:.2} |", cluster.name);
@@ -92,7 +98,7 @@ impl Comparison {
         Ok(())
     }
 
-    fn failovers(&self) -> Result<(), Fault> {
+    fn failovers(&self) -> Result<(), BenchError> {
         for cluster in &self.options.clusters {
             let Some(kill) = &cluster.kill else { continue };
             let failover =
@@ -104,7 +110,7 @@ impl Comparison {
         Ok(())
     }
 
-    fn clean(&self, cluster: &Cluster) -> Result<(), Fault> {
+    fn clean(&self, cluster: &Cluster) -> Result<(), BenchError> {
         let request = Request::on_key("DEL");
         let delete = || self.runtime.block_on(cluster.send_to_all(&request, &self.keys));
         for _ in 0..CLEANUP_RETRIES {

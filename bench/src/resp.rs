@@ -5,7 +5,7 @@ use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
 use std::time::Duration;
 
-use crate::fault::{Context, Fault};
+use crate::fault::{BenchError, Context};
 
 /// The size of a value, as for `redis-benchmark -d`.
 pub(crate) const VALUE_BYTES: usize = 256;
@@ -23,7 +23,7 @@ pub(crate) fn key(number: u64) -> String {
 pub(crate) struct Connection(BufReader<TcpStream>);
 
 impl Connection {
-    pub(crate) fn open(port: u16) -> Result<Self, Fault> {
+    pub(crate) fn open(port: u16) -> Result<Self, BenchError> {
         let stream = TcpStream::connect(("127.0.0.1", port)).context("connect")?;
         stream.set_nodelay(true).context("set nodelay")?;
         stream.set_read_timeout(Some(Duration::from_secs(30))).context("set a timeout")?;
@@ -31,7 +31,7 @@ impl Connection {
     }
 
     /// Sends all `commands` at once; returns the last reply.
-    pub(crate) fn ask(&mut self, commands: &[String]) -> Result<String, Fault> {
+    pub(crate) fn ask(&mut self, commands: &[String]) -> Result<String, BenchError> {
         let mut text = String::new();
         for command in commands {
             let words: Vec<&str> = command.split(' ').collect();
@@ -49,10 +49,10 @@ impl Connection {
     }
 
     /// The text of the next reply; of an array, that of its last element.
-    fn reply(&mut self) -> Result<String, Fault> {
+    fn reply(&mut self) -> Result<String, BenchError> {
         let line = self.line()?;
         match line.split_at_checked(1).unwrap_or_default() {
-            ("-", _) => Err(Fault::new(line)),
+            ("-", _) => Err(BenchError::new(line)),
             ("$" | "*", "-1") => Ok(String::new()),
             ("$", _) => self.line(),
             ("*", count) => {
@@ -63,18 +63,18 @@ impl Connection {
         }
     }
 
-    fn line(&mut self) -> Result<String, Fault> {
+    fn line(&mut self) -> Result<String, BenchError> {
         let mut line = String::new();
         self.0.read_line(&mut line).context("read a reply")?;
         if line.is_empty() {
-            return Err(Fault::new("the server has hung up"));
+            return Err(BenchError::new("the server has hung up"));
         }
         Ok(line.trim_end().to_owned())
     }
 }
 
 /// Sets every key below `keys`, so that every GET finds its key and no SET needs more memory.
-pub(crate) fn fill(port: u16, keys: u64) -> Result<(), Fault> {
+pub(crate) fn fill(port: u16, keys: u64) -> Result<(), BenchError> {
     let mut stream = TcpStream::connect(("127.0.0.1", port)).context("connect to fill")?;
     stream.set_nodelay(true).context("set nodelay")?;
     stream.set_read_timeout(Some(Duration::from_secs(30))).context("set a timeout")?;
@@ -97,7 +97,10 @@ pub(crate) fn fill(port: u16, keys: u64) -> Result<(), Fault> {
         stream.read_exact(&mut replies).context("fill")?;
         if replies.chunks(OK.len()).any(|reply| reply != OK) {
             let said = String::from_utf8_lossy(&replies);
-            return Err(Fault::new(format!("fill: {}", said.lines().next().unwrap_or_default())));
+            return Err(BenchError::new(format!(
+                "fill: {}",
+                said.lines().next().unwrap_or_default()
+            )));
         }
         first = end;
     }

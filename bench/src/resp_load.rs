@@ -13,10 +13,10 @@ use std::time::{Duration, Instant};
 use tokio::runtime::{Builder, Runtime};
 use tokio::task::JoinSet;
 
-use crate::case::Work;
-use crate::fault::{Context, Fault};
+use crate::case::Workload;
+use crate::fault::{BenchError, Context};
 use crate::random::Random;
-use crate::redis_benchmark::{self, Load, Seen};
+use crate::redis_benchmark::{self, Load, LoadResult};
 use crate::resp::{self, VALUE_BYTES};
 use connection::{Connection, Credentials, Reply};
 
@@ -52,7 +52,7 @@ impl Request {
         &self,
         connection: &mut Connection,
         keys: impl IntoIterator<Item = &String>,
-    ) -> Result<Vec<Reply>, Fault> {
+    ) -> Result<Vec<Reply>, BenchError> {
         for key in keys {
             let words = self.words.iter().map(|word| if word == KEY { key } else { word });
             connection.queue(&Vec::from_iter(words.map(String::as_str)))?;
@@ -73,7 +73,7 @@ impl Request {
         &self,
         partitions: &[Partition],
         credentials: &Credentials,
-    ) -> Result<(), Fault> {
+    ) -> Result<(), BenchError> {
         for Partition { address, keys } in partitions {
             let mut connection = Connection::open(*address, credentials).await?;
             for batch in keys.chunks(BATCH) {
@@ -85,10 +85,10 @@ impl Request {
 }
 
 /// Rejects errors and nulls, so that a server cannot score well by doing no work.
-pub(crate) fn check(replies: Vec<Reply>) -> Result<(), Fault> {
+pub(crate) fn check(replies: Vec<Reply>) -> Result<(), BenchError> {
     for reply in replies {
-        if reply.map_err(Fault::new)?.is_empty() {
-            return Err(Fault::new("a key of the benchmark has disappeared"));
+        if reply.map_err(BenchError::new)?.is_empty() {
+            return Err(BenchError::new("a key of the benchmark has disappeared"));
         }
     }
     Ok(())
@@ -105,7 +105,7 @@ pub(crate) struct Partition {
 pub(crate) async fn locate(
     primary: &mut Connection,
     keys: &[String],
-) -> Result<Vec<Partition>, Fault> {
+) -> Result<Vec<Partition>, BenchError> {
     let own = primary.address.to_string();
     let mut owners: BTreeMap<String, Vec<String>> = BTreeMap::new();
     for batch in keys.chunks(BATCH) {
@@ -115,7 +115,7 @@ pub(crate) async fn locate(
                 Ok(_) => &own,
                 Err(error) => match Vec::from_iter(error.split(' '))[..] {
                     ["MOVED", _, owner] => owner,
-                    _ => return Err(Fault::new(format!("EXISTS on {own}: {error}"))),
+                    _ => return Err(BenchError::new(format!("EXISTS on {own}: {error}"))),
                 },
             };
             owners.entry(owner.to_owned()).or_default().push(key.clone());
@@ -128,15 +128,15 @@ pub(crate) async fn locate(
 }
 
 /// Prefers IPv4 if a name has both kinds of addresses, because most servers listen there.
-pub(crate) fn resolve(address: &str) -> Result<SocketAddr, Fault> {
+pub(crate) fn resolve(address: &str) -> Result<SocketAddr, BenchError> {
     let found =
         address.to_socket_addrs().context(format_args!("resolve {address:?} as HOST:PORT"))?;
     found
         .min_by_key(SocketAddr::is_ipv6)
-        .ok_or_else(|| Fault::new(format!("{address:?} has no address")))
+        .ok_or_else(|| BenchError::new(format!("{address:?} has no address")))
 }
 
-pub(crate) fn runtime() -> Result<Runtime, Fault> {
+pub(crate) fn runtime() -> Result<Runtime, BenchError> {
     Builder::new_current_thread().enable_all().build().context("start an event loop")
 }
 
@@ -162,7 +162,7 @@ impl Run {
         request: &Request,
         partitions: &[Partition],
         credentials: &Credentials,
-    ) -> Result<Seen, Fault> {
+    ) -> Result<LoadResult, BenchError> {
         let claimed = Arc::new(AtomicU64::new(0));
         let mut loops = Vec::new();
         for first in 0..self.threads.min(self.connections) {
@@ -189,11 +189,11 @@ impl Run {
         let results = Vec::from_iter(threads.into_iter().map(thread::JoinHandle::join));
         let (wall, mut latencies) = (start.elapsed(), Vec::new());
         for clients in results {
-            for client in clients.map_err(|_| Fault::new("a load thread panicked"))? {
+            for client in clients.map_err(|_| BenchError::new("a load thread panicked"))? {
                 latencies.extend(client?);
             }
         }
-        Ok(Seen::of(claimed.load(Ordering::Relaxed).min(self.requests), wall, latencies))
+        Ok(LoadResult::of(claimed.load(Ordering::Relaxed).min(self.requests), wall, latencies))
     }
 
     /// Returns the latency of each pipeline. `claimed` counts the requests of all connections.
@@ -204,7 +204,7 @@ impl Run {
         keys: Arc<[String]>,
         mut random: Random,
         claimed: Arc<AtomicU64>,
-    ) -> Result<Vec<Duration>, Fault> {
+    ) -> Result<Vec<Duration>, BenchError> {
         let (start, depth, mut latencies) = (Instant::now(), self.pipeline as u64, Vec::new());
         while start.elapsed() < self.duration {
             let left = self.requests.saturating_sub(claimed.fetch_add(depth, Ordering::Relaxed));
@@ -223,17 +223,17 @@ impl Run {
 }
 
 /// Runs `load` with clients that wait until two of three servers have fsynced, as Quorate does.
-pub(crate) fn run_with_waitaof(load: Load) -> Result<Seen, Fault> {
+pub(crate) fn run_with_waitaof(load: Load) -> Result<LoadResult, BenchError> {
     let waitaof = Some(1);
     let (request, keys) = match load.work {
-        Work::Set => (Request::set(waitaof), (0..load.keys).map(resp::key).collect()),
-        Work::Limit => {
+        Workload::Set => (Request::set(waitaof), (0..load.keys).map(resp::key).collect()),
+        Workload::Limit => {
             let mut words = redis_benchmark::command(load)?;
             let pattern = std::mem::replace(&mut words[3], KEY.to_owned());
             let key = |number| pattern.replace(redis_benchmark::RANDOM, &format!("{number:012}"));
             (Request { words, waitaof }, (0..load.keys).map(key).collect())
         }
-        _ => return Err(Fault::new("only SET and EVALSHA are measured with WAITAOF")),
+        _ => return Err(BenchError::new("only SET and EVALSHA are measured with WAITAOF")),
     };
     let partition = Partition { address: (Ipv4Addr::LOCALHOST, load.port).into(), keys };
     Run::of(load).measure(&request, &[partition], &Credentials::default())

@@ -4,17 +4,17 @@
 use std::thread;
 use std::time::Duration;
 
-use crate::case::{Case, Contender, Work};
+use crate::case::{Case, Contender, Workload};
 use crate::counters;
-use crate::fault::{Context, Fault};
+use crate::fault::{BenchError, Context};
 use crate::flags::Flags;
-use crate::fleet::{Fleet, Kind, Stable};
+use crate::fleet::{Cluster, ClusterSet, ServerKind};
 use crate::get_load;
 use crate::http_load;
 use crate::jobs;
 use crate::large;
 use crate::meter;
-use crate::redis_benchmark::{self, Load, Seen};
+use crate::redis_benchmark::{self, Load, LoadResult};
 use crate::resp_load;
 use crate::sample::Sample;
 use crate::tools::Tools;
@@ -42,7 +42,7 @@ const DURATION_MARGIN: f64 = 1.4;
 #[derive(Debug)]
 pub(crate) struct Row {
     pub(crate) contender: Contender,
-    pub(crate) samples: Result<Vec<Sample>, Fault>,
+    pub(crate) samples: Result<Vec<Sample>, BenchError>,
 }
 
 #[derive(Debug)]
@@ -53,10 +53,10 @@ pub(crate) struct Outcome {
 
 pub(crate) fn run(
     cases: &[Case],
-    stable: &mut Stable,
+    cluster_set: &mut ClusterSet,
     tools: &Tools,
     flags: &Flags,
-) -> Result<Vec<Outcome>, Fault> {
+) -> Result<Vec<Outcome>, BenchError> {
     let mut outcomes = Vec::new();
     let is_large_form = |case: &Case| cases.iter().any(|small| case.is_large_form_of(small));
     for case in cases.iter().filter(|case| !is_large_form(case)) {
@@ -65,10 +65,10 @@ pub(crate) fn run(
         let together: Vec<_> = [case].into_iter().chain(large_forms).collect();
         eprint!("{}", together.iter().map(ToString::to_string).collect::<Vec<_>>().join(" and "));
         let mut runs: Vec<_> =
-            together.iter().map(|case| begin(case, stable, tools, flags)).collect();
+            together.iter().map(|case| begin(case, cluster_set, tools, flags)).collect();
         for _ in 0..flags.runs() {
             runs.iter_mut()
-                .for_each(|(outcome, requests)| run_once(outcome, requests, stable, flags));
+                .for_each(|(outcome, requests)| run_once(outcome, requests, cluster_set, flags));
         }
         eprintln!();
         outcomes.extend(runs.into_iter().map(|(outcome, _)| outcome));
@@ -77,13 +77,18 @@ pub(crate) fn run(
 }
 
 /// Warms up each contender. Returns empty rows, and the number of requests for each row.
-fn begin(case: &Case, stable: &mut Stable, tools: &Tools, flags: &Flags) -> (Outcome, Vec<u64>) {
+fn begin(
+    case: &Case,
+    cluster_set: &mut ClusterSet,
+    tools: &Tools,
+    flags: &Flags,
+) -> (Outcome, Vec<u64>) {
     let (mut rows, mut requests) = (Vec::new(), Vec::new());
     for &contender in &case.contenders {
-        let found = match stable.get(contender.kind) {
+        let found = match cluster_set.get(contender.kind) {
             Some(fleet) => warm_up(case, contender, fleet, flags),
-            None if !tools.read_mode => Err(Fault::new("the binary has no --read-mode")),
-            None => Err(Fault::new("not started")),
+            None if !tools.read_mode => Err(BenchError::new("the binary has no --read-mode")),
+            None => Err(BenchError::new("not started")),
         };
         requests.push(found.as_ref().copied().unwrap_or(0));
         rows.push(Row { contender, samples: found.map(|_| Vec::new()) });
@@ -92,9 +97,15 @@ fn begin(case: &Case, stable: &mut Stable, tools: &Tools, flags: &Flags) -> (Out
 }
 
 /// Adds a sample to each row.
-fn run_once(outcome: &mut Outcome, requests: &mut [u64], stable: &mut Stable, flags: &Flags) {
+fn run_once(
+    outcome: &mut Outcome,
+    requests: &mut [u64],
+    cluster_set: &mut ClusterSet,
+    flags: &Flags,
+) {
     for (row, requests) in outcome.rows.iter_mut().zip(requests) {
-        let (Ok(samples), Some(fleet)) = (&mut row.samples, stable.get(row.contender.kind)) else {
+        let (Ok(samples), Some(fleet)) = (&mut row.samples, cluster_set.get(row.contender.kind))
+        else {
             continue;
         };
         eprint!(".");
@@ -110,9 +121,9 @@ fn run_once(outcome: &mut Outcome, requests: &mut [u64], stable: &mut Stable, fl
 fn warm_up(
     case: &Case,
     contender: Contender,
-    fleet: &mut Fleet,
+    fleet: &mut Cluster,
     flags: &Flags,
-) -> Result<u64, Fault> {
+) -> Result<u64, BenchError> {
     let parallel = case.connections * case.pipeline;
     let few = u64::try_from(parallel).context("connections")? * 10;
     let few = few.clamp(200, 10_000).min(flags.requests.unwrap_or(u64::MAX));
@@ -128,10 +139,10 @@ fn warm_up(
 fn measure_long_enough(
     case: &Case,
     contender: Contender,
-    fleet: &mut Fleet,
+    fleet: &mut Cluster,
     requests: &mut u64,
     flags: &Flags,
-) -> Result<Sample, Fault> {
+) -> Result<Sample, BenchError> {
     let Some(seconds) = flags.seconds else {
         return measure(case, contender, fleet, *requests, flags);
     };
@@ -146,17 +157,17 @@ fn measure_long_enough(
         let wanted = (enough * DURATION_MARGIN) as u64;
         *requests = wanted.min(*requests * 100).min(requests_max);
     }
-    Err(Fault::new(format!("no run lasted {seconds} s; reduce --seconds")))
+    Err(BenchError::new(format!("no run lasted {seconds} s; reduce --seconds")))
 }
 
 fn measure(
     case: &Case,
     contender: Contender,
-    fleet: &mut Fleet,
+    fleet: &mut Cluster,
     requests: u64,
     flags: &Flags,
-) -> Result<Sample, Fault> {
-    let mut last = Fault::new("the leader changed in every attempt");
+) -> Result<Sample, BenchError> {
+    let mut last = BenchError::new("the leader changed in every attempt");
     for _ in 0..ATTEMPTS {
         let asked = fleet.node_to(contender.ask)?;
         match attempt(case, fleet, asked, requests, flags) {
@@ -170,11 +181,11 @@ fn measure(
 
 fn attempt(
     case: &Case,
-    fleet: &Fleet,
+    fleet: &Cluster,
     asked: usize,
     requests: u64,
     flags: &Flags,
-) -> Result<Sample, Fault> {
+) -> Result<Sample, BenchError> {
     let pids: Vec<u32> = fleet.nodes.iter().map(|node| node.server.pid()).collect();
     let load = Load {
         work: case.work,
@@ -200,7 +211,7 @@ fn attempt(
         .zip(&before)
         .map(|(after, before)| after.since(before).as_secs_f64() * 1e6 / requests as f64)
         .collect();
-    let peak: Result<Vec<u64>, Fault> = pids.iter().copied().map(meter::peak_kib).collect();
+    let peak: Result<Vec<u64>, BenchError> = pids.iter().copied().map(meter::peak_kib).collect();
     let batch = counted_before.zip(counted_after);
     Ok(Sample {
         ops_per_second: seen.ops_per_second,
@@ -215,7 +226,7 @@ fn attempt(
 
 /// Waits until the servers are idle. Quorate frees deleted collections after replying, whereas
 /// redis-server frees them before, so a run would otherwise pay for its preparation.
-fn wait_until_idle(pids: &[u32]) -> Result<(), Fault> {
+fn wait_until_idle(pids: &[u32]) -> Result<(), BenchError> {
     for _ in 0..IDLE_LOOKS_MAX {
         let before = read_all(pids)?;
         thread::sleep(IDLE_LOOK);
@@ -228,16 +239,16 @@ fn wait_until_idle(pids: &[u32]) -> Result<(), Fault> {
     Ok(())
 }
 
-fn read_all(pids: &[u32]) -> Result<Vec<meter::Reading>, Fault> {
+fn read_all(pids: &[u32]) -> Result<Vec<meter::CpuSample>, BenchError> {
     pids.iter().copied().map(meter::read).collect()
 }
 
-fn drive(load: Load, fleet: &Fleet) -> Result<Seen, Fault> {
+fn drive(load: Load, fleet: &Cluster) -> Result<LoadResult, BenchError> {
     match (load.work, fleet.kind.dialect()) {
-        (Work::HttpPut | Work::HttpGet, Some(dialect)) => http_load::run(load, dialect),
-        (Work::HttpPut | Work::HttpGet, None) => Err(Fault::new("speaks no HTTP")),
-        (Work::GetTls, _) => get_load::run(load),
-        _ if fleet.kind == Kind::Valkey3Waitaof => resp_load::run_with_waitaof(load),
+        (Workload::HttpPut | Workload::HttpGet, Some(dialect)) => http_load::run(load, dialect),
+        (Workload::HttpPut | Workload::HttpGet, None) => Err(BenchError::new("speaks no HTTP")),
+        (Workload::GetTls, _) => get_load::run(load),
+        _ if fleet.kind == ServerKind::Valkey3Waitaof => resp_load::run_with_waitaof(load),
         _ => redis_benchmark::run(load),
     }
 }

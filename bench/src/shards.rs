@@ -3,14 +3,14 @@
 
 use std::time::Duration;
 
-use crate::case::Work;
-use crate::fault::Fault;
+use crate::case::Workload;
+use crate::fault::BenchError;
 use crate::fleet::Node;
 use crate::fleet::valkey_cluster::{self, ValkeyCluster};
 use crate::meter;
 use crate::pairs::{self, Options};
-use crate::place::Place;
-use crate::redis_benchmark::{self, Load, Seen};
+use crate::place::TempDir;
+use crate::redis_benchmark::{self, Load, LoadResult};
 use crate::resp_load::connection::Credentials;
 use crate::resp_load::{Request, Run};
 use crate::sample::median;
@@ -38,7 +38,7 @@ const SPREADING: Duration = Duration::from_secs(6);
 /// The CPU per command in microseconds, and the rate. Each thread is the busiest of its kind in the
 /// cluster.
 #[derive(Clone, Copy, Default)]
-struct Figures {
+struct Measurement {
     /// The event loop without shards, and the main thread or a front thread with shards.
     first_thread: f64,
     shard_thread: f64,
@@ -46,9 +46,9 @@ struct Figures {
     per_second: f64,
 }
 
-pub(crate) fn run(args: impl Iterator<Item = String>) -> Result<(), Fault> {
+pub(crate) fn run(args: impl Iterator<Item = String>) -> Result<(), BenchError> {
     let Some(options) = pairs::parse(ABOUT, args)? else { return Ok(()) };
-    let place = Place::new(options.dir.as_deref())?;
+    let place = TempDir::new(options.dir.as_deref())?;
     let mut clusters = Vec::new();
     for shards in SHARDS.map(|shards| shards.to_string()) {
         let flags = ["--shards", &shards, "--front-threads", "4"];
@@ -86,14 +86,14 @@ fn compare(
     connections: usize,
     pipeline: usize,
     requests: u64,
-) -> Result<[f64; 2], Fault> {
+) -> Result<[f64; 2], BenchError> {
     let mut runs = SHARDS.map(|_| Vec::new());
     let mut peer_runs = vec![Vec::new(); peers.len()];
     for _ in 0..options.runs {
         let mut peers = peers.iter().zip(&mut peer_runs);
         for ((shards, nodes), runs) in SHARDS.into_iter().zip(clusters).zip(&mut runs) {
             let port = pairs::leader(nodes)?.port;
-            let (work, keys) = (Work::Set, options.requests);
+            let (work, keys) = (Workload::Set, options.requests);
             let load = Load { work, port, connections, pipeline, requests, keys, is_tls: false };
             runs.push(measure(nodes, requests, || redis_benchmark::run(load))?);
             if shards > 0
@@ -108,7 +108,7 @@ fn compare(
     println!("| shards | a shard's thread | a router | all threads | rate |");
     println!("| ---: | ---: | ---: | ---: | ---: |");
     let [without, with @ ..] = &runs;
-    let plain = |of: fn(&Figures) -> f64| median(without.iter().map(of)).unwrap_or_default();
+    let plain = |of: fn(&Measurement) -> f64| median(without.iter().map(of)).unwrap_or_default();
     let (of_loop, all, rate) =
         (plain(|it| it.first_thread), plain(|it| it.all), plain(|it| it.per_second));
     println!("| none | the loop: {of_loop:.1} us | | {all:.1} us | {rate:.0} |");
@@ -134,20 +134,24 @@ fn compare(
 }
 
 /// The median ratio between a run and the unsharded run of the same round.
-fn paired_ratio(runs: &[Figures], without: &[Figures], of: fn(&Figures, &Figures) -> f64) -> f64 {
+fn paired_ratio(
+    runs: &[Measurement],
+    without: &[Measurement],
+    of: fn(&Measurement, &Measurement) -> f64,
+) -> f64 {
     median(runs.iter().zip(without).map(|(it, plain)| of(it, plain))).unwrap_or_default()
 }
 
 fn measure(
     nodes: &[Node],
     requests: u64,
-    drive: impl FnOnce() -> Result<Seen, Fault>,
-) -> Result<Figures, Fault> {
+    drive: impl FnOnce() -> Result<LoadResult, BenchError>,
+) -> Result<Measurement, BenchError> {
     let pids = nodes.iter().map(|node| node.server.pid());
     let before = pids.clone().map(meter::read).collect::<Result<Vec<_>, _>>()?;
     let per_second = drive()?.ops_per_second;
     let micros = |cpu: Duration| cpu.as_secs_f64() * 1e6 / requests as f64;
-    let mut figures = Figures { per_second, ..Figures::default() };
+    let mut figures = Measurement { per_second, ..Measurement::default() };
     for (pid, before) in pids.zip(before) {
         let after = meter::read(pid)?;
         let raise = |most: &mut f64, cpu| *most = most.max(micros(cpu));

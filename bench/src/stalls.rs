@@ -10,9 +10,9 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use self::options::{HELP, Options};
-use crate::fault::{Context, Fault};
+use crate::fault::{BenchError, Context};
 use crate::fleet::quorate;
-use crate::place::Place;
+use crate::place::TempDir;
 use crate::resp::Connection;
 
 /// Elements that are sent at once while a collection is filled.
@@ -26,7 +26,7 @@ const CLEANING: Duration = Duration::from_micros(3);
 const SETTLE: Duration = Duration::from_millis(500);
 
 /// The commands of one type. The collection is `large`, and a result is `to`.
-struct Type {
+struct TypeCommands {
     name: &'static str,
     add: &'static str,
     element: fn(u32) -> String,
@@ -40,36 +40,36 @@ struct Row {
     times: [Duration; 5],
 }
 
-const TYPES: [Type; 5] = [
-    Type {
+const TYPES: [TypeCommands; 5] = [
+    TypeCommands {
         name: "zset",
         add: "ZADD",
         element: |n| format!("{n} member:{n}"),
         read: "ZRANGE large 0 -1 WITHSCORES",
         store: "ZUNIONSTORE to 1 large",
     },
-    Type {
+    TypeCommands {
         name: "hash",
         add: "HSET",
         element: |n| format!("field:{n} value:{n}"),
         read: "HGETALL large",
         store: "COPY large to",
     },
-    Type {
+    TypeCommands {
         name: "set",
         add: "SADD",
         element: |n| format!("member:{n}"),
         read: "SMEMBERS large",
         store: "SUNIONSTORE to large",
     },
-    Type {
+    TypeCommands {
         name: "list",
         add: "RPUSH",
         element: |n| format!("element:{n}"),
         read: "LRANGE large 0 -1",
         store: "COPY large to",
     },
-    Type {
+    TypeCommands {
         name: "stream",
         add: "XADD",
         element: |n| format!("* field value:{n}"),
@@ -78,7 +78,7 @@ const TYPES: [Type; 5] = [
     },
 ];
 
-pub(crate) fn run(args: impl Iterator<Item = String>) -> Result<(), Fault> {
+pub(crate) fn run(args: impl Iterator<Item = String>) -> Result<(), BenchError> {
     let Some(options) = Options::parse(args)? else {
         println!("{HELP}");
         return Ok(());
@@ -99,13 +99,13 @@ pub(crate) fn run(args: impl Iterator<Item = String>) -> Result<(), Fault> {
 }
 
 /// Measures all rows once, on new nodes.
-fn run_once(options: &Options) -> Result<Vec<Row>, Fault> {
-    let place = Place::new(options.dir.as_deref())?;
+fn run_once(options: &Options) -> Result<Vec<Row>, BenchError> {
+    let place = TempDir::new(options.dir.as_deref())?;
     let flags = ["--engine".to_owned(), options.engine.clone()];
     let nodes = quorate::start_with(&options.quorate, place.path(), 3, &flags)?;
     let mut ports = nodes.iter().map(|node| node.port);
     let port = ports.find(|port| quorate::is_leader(*port) == options.is_through_leader);
-    let port = port.ok_or_else(|| Fault::new("no node leads"))?;
+    let port = port.ok_or_else(|| BenchError::new("no node leads"))?;
     Connection::open(port)?.ask(&["SET read value".to_owned()])?;
     let mut rows = vec![row(port, "idle", || {
         thread::sleep(CLEANING * options.elements);
@@ -118,7 +118,7 @@ fn run_once(options: &Options) -> Result<Vec<Row>, Fault> {
     Ok(rows)
 }
 
-fn measure(port: u16, kind: &Type, elements: u32) -> Result<[Row; 4], Fault> {
+fn measure(port: u16, kind: &TypeCommands, elements: u32) -> Result<[Row; 4], BenchError> {
     let mut client = Connection::open(port)?;
     let add = |elements: &str| format!("{} large {elements}", kind.add);
     for first in (0..elements).step_by(BATCH as usize) {
@@ -138,13 +138,17 @@ fn measure(port: u16, kind: &Type, elements: u32) -> Result<[Row; 4], Fault> {
     let deleted = row(port, &name("DEL large to"), || {
         let deleted = client.ask(&["DEL large to".to_owned()])?;
         thread::sleep(CLEANING * elements);
-        if deleted == "2" { Ok(()) } else { Err(Fault::new(format!("{deleted} keys of 2 exist"))) }
+        if deleted == "2" {
+            Ok(())
+        } else {
+            Err(BenchError::new(format!("{deleted} keys of 2 exist")))
+        }
     })?;
     Ok([added, read, stored, deleted])
 }
 
 /// Receives a large reply without parsing it, which would take a processor from the nodes.
-fn read_all(port: u16, command: &str, elements: u32) -> Result<(), Fault> {
+fn read_all(port: u16, command: &str, elements: u32) -> Result<(), BenchError> {
     let mut stream = TcpStream::connect(("127.0.0.1", port)).context("connect")?;
     stream.set_read_timeout(Some(Duration::from_secs(30))).context("set a timeout")?;
     stream.write_all(format!("{command}\r\nQUIT\r\n").as_bytes()).context(command)?;
@@ -154,11 +158,15 @@ fn read_all(port: u16, command: &str, elements: u32) -> Result<(), Fault> {
     if start.starts_with('*') && bytes > u64::from(elements) {
         return Ok(());
     }
-    Err(Fault::new(format!("{command}: {start}")))
+    Err(BenchError::new(format!("{command}: {start}")))
 }
 
 /// Runs `work`, and measures the latency of the other clients meanwhile.
-fn row(port: u16, name: &str, work: impl FnOnce() -> Result<(), Fault>) -> Result<Row, Fault> {
+fn row(
+    port: u16,
+    name: &str,
+    work: impl FnOnce() -> Result<(), BenchError>,
+) -> Result<Row, BenchError> {
     let timed = || {
         let began = Instant::now();
         work().map(|()| began.elapsed())

@@ -1,46 +1,46 @@
 //! Defines Quorate's performance targets and checks the results against them. A target limits the
 //! total CPU time per operation of all three nodes, relative to a baseline from the same run.
 
-use crate::case::{Ask, Contender, MORE_WORK, TYPE_WORK, Work};
-use crate::fleet::Kind;
+use crate::case::{Contender, MORE_WORK, TYPE_WORK, TargetNode, Workload};
+use crate::fleet::ServerKind;
 use crate::round::Outcome;
 use crate::table::{ratio, ratio_between};
 
 #[derive(Debug, Clone, Copy)]
 struct Target {
-    work: Work,
-    kind: Kind,
+    work: Workload,
+    kind: ServerKind,
     connections: usize,
     pipeline: usize,
     ratio_max: f64,
     is_beside_peers: bool,
 }
 
-const fn target(work: Work, kind: Kind, cell: (usize, usize), ratio_max: f64) -> Target {
+const fn target(work: Workload, kind: ServerKind, cell: (usize, usize), ratio_max: f64) -> Target {
     Target { work, kind, connections: cell.0, pipeline: cell.1, ratio_max, is_beside_peers: false }
 }
 
 /// Creates a target relative to Valkey with two replicas.
-const fn beside_peers(work: Work, cell: (usize, usize), ratio_max: f64) -> Target {
-    Target { is_beside_peers: true, ..target(work, Kind::Quorate3, cell, ratio_max) }
+const fn beside_peers(work: Workload, cell: (usize, usize), ratio_max: f64) -> Target {
+    Target { is_beside_peers: true, ..target(work, ServerKind::Quorate3, cell, ratio_max) }
 }
 
 const TARGETS: &[Target] = &[
-    target(Work::Set, Kind::Quorate3, (50, 1), 2.8),
-    target(Work::Set, Kind::Quorate3, (200, 1), 2.0),
-    target(Work::Set, Kind::Quorate3, (50, 16), 1.7),
-    target(Work::Get, Kind::Quorate3Lease, (50, 1), 1.1),
-    target(Work::Get, Kind::Quorate3Lease, (50, 16), 0.8),
-    target(Work::GetTls, Kind::Quorate3Tls, (50, 1), 1.25),
-    target(Work::GetTls, Kind::Quorate3Tls, (50, 16), 1.4),
-    beside_peers(Work::Set, (1, 1), 1.1),
-    beside_peers(Work::Set, (50, 1), 0.8),
-    beside_peers(Work::Limit, (1, 1), 1.1),
-    beside_peers(Work::Limit, (50, 1), 1.1),
-    beside_peers(Work::Limit, (50, 16), 1.1),
-    beside_peers(Work::Jobs, (1, 1), 1.1),
-    beside_peers(Work::Jobs, (20, 1), 1.1),
-    beside_peers(Work::Backlog, (4, 16), 1.1),
+    target(Workload::Set, ServerKind::Quorate3, (50, 1), 2.8),
+    target(Workload::Set, ServerKind::Quorate3, (200, 1), 2.0),
+    target(Workload::Set, ServerKind::Quorate3, (50, 16), 1.7),
+    target(Workload::Get, ServerKind::Quorate3Lease, (50, 1), 1.1),
+    target(Workload::Get, ServerKind::Quorate3Lease, (50, 16), 0.8),
+    target(Workload::GetTls, ServerKind::Quorate3Tls, (50, 1), 1.25),
+    target(Workload::GetTls, ServerKind::Quorate3Tls, (50, 16), 1.4),
+    beside_peers(Workload::Set, (1, 1), 1.1),
+    beside_peers(Workload::Set, (50, 1), 0.8),
+    beside_peers(Workload::Limit, (1, 1), 1.1),
+    beside_peers(Workload::Limit, (50, 1), 1.1),
+    beside_peers(Workload::Limit, (50, 16), 1.1),
+    beside_peers(Workload::Jobs, (1, 1), 1.1),
+    beside_peers(Workload::Jobs, (20, 1), 1.1),
+    beside_peers(Workload::Backlog, (4, 16), 1.1),
 ];
 
 /// The maximum cost of a write to a collection of a million elements, relative to the same write to
@@ -50,7 +50,10 @@ const LARGE_RATIO_MAX: f64 = 1.5;
 /// All commands on collections, and scripts, have the same targets.
 fn targets() -> impl Iterator<Item = Target> {
     let of_types = TYPE_WORK.iter().chain(MORE_WORK).flat_map(|&work| {
-        [target(work, Kind::Quorate3, (50, 1), 2.5), target(work, Kind::Quorate3, (50, 16), 2.0)]
+        [
+            target(work, ServerKind::Quorate3, (50, 1), 2.5),
+            target(work, ServerKind::Quorate3, (50, 16), 2.0),
+        ]
     });
     TARGETS.iter().copied().chain(of_types)
 }
@@ -79,7 +82,7 @@ pub(crate) fn judge(outcomes: &[Outcome]) -> Vec<Verdict> {
                 == (target.work, target.connections, target.pipeline, target.is_beside_peers)
         };
         let Some(outcome) = outcomes.iter().find(same) else { continue };
-        let contender = Contender { kind: target.kind, ask: Ask::Leader };
+        let contender = Contender { kind: target.kind, ask: TargetNode::Leader };
         if !outcome.case.contenders.contains(&contender) {
             continue;
         }
@@ -96,7 +99,7 @@ pub(crate) fn judge(outcomes: &[Outcome]) -> Vec<Verdict> {
 
 fn judge_size(large: &Outcome, outcomes: &[Outcome]) -> Option<Verdict> {
     let small = outcomes.iter().find(|small| large.case.is_large_form_of(&small.case))?;
-    let ours = Contender { kind: Kind::Quorate3, ask: Ask::Leader };
+    let ours = Contender { kind: ServerKind::Quorate3, ask: TargetNode::Leader };
     let of = |contender| ratio_between((large, contender), (small, contender));
     let redis = of(large.case.baseline(ours)).map(|ratio| format!(" (redis: {ratio:.2})"));
     Some(Verdict {
@@ -126,9 +129,9 @@ mod tests {
 
     #[test]
     fn a_planned_contender_without_numbers_misses_and_one_that_was_left_out_is_not_judged() {
-        let contenders = vec![Contender { kind: Kind::Quorate3, ask: Ask::Leader }];
+        let contenders = vec![Contender { kind: ServerKind::Quorate3, ask: TargetNode::Leader }];
         // The GET target applies only to lease reads.
-        let verdicts = judge(&[Work::Set, Work::Get].map(|work| {
+        let verdicts = judge(&[Workload::Set, Workload::Get].map(|work| {
             let case = Case { work, connections: 50, pipeline: 1, contenders: contenders.clone() };
             Outcome { case, rows: Vec::new() }
         }));

@@ -4,9 +4,9 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use crate::case::Case;
-use crate::fault::{Context, Fault};
+use crate::fault::{BenchError, Context};
 use crate::flags::Flags;
-use crate::fleet::Kind;
+use crate::fleet::ServerKind;
 use crate::jobs;
 
 #[derive(Debug)]
@@ -19,7 +19,7 @@ pub(crate) struct Tools {
     pub(crate) secret: bool,
 }
 
-pub(crate) fn find(flags: &Flags, cases: &[Case]) -> Result<Tools, Fault> {
+pub(crate) fn find(flags: &Flags, cases: &[Case]) -> Result<Tools, BenchError> {
     let has_peers = flags.peers || flags.jobs;
     if flags.set || flags.get || flags.types || flags.tls || flags.memory || has_peers {
         present("redis-server", "redis-server")?;
@@ -32,7 +32,7 @@ pub(crate) fn find(flags: &Flags, cases: &[Case]) -> Result<Tools, Fault> {
         present("node", "nodejs")?;
         if !Path::new(jobs::FOLDER).join("node_modules").exists() {
             let install = format!("npm ci --ignore-scripts --prefix {}", jobs::FOLDER);
-            return Err(Fault::new(format!("BullMQ is needed: run {install}")));
+            return Err(BenchError::new(format!("BullMQ is needed: run {install}")));
         }
     }
     let needs_etcd = cases.iter().flat_map(|case| &case.contenders).any(|it| it.kind.is_etcd());
@@ -47,7 +47,7 @@ pub(crate) fn find(flags: &Flags, cases: &[Case]) -> Result<Tools, Fault> {
     let help = help.context(format_args!("run {}", quorate.display()))?;
     let read_mode = String::from_utf8_lossy(&help.stdout).contains("--read-mode");
     let wanted =
-        cases.iter().flat_map(|it| &it.contenders).any(|it| it.kind == Kind::Quorate3Lease);
+        cases.iter().flat_map(|it| &it.contenders).any(|it| it.kind == ServerKind::Quorate3Lease);
     if wanted && !read_mode {
         eprintln!("{} has no --read-mode: no lease is measured", quorate.display());
     }
@@ -58,27 +58,29 @@ pub(crate) fn find(flags: &Flags, cases: &[Case]) -> Result<Tools, Fault> {
 
 /// Checks that `program` runs, and prints its version because the `PATH` decides which one is
 /// measured.
-pub(crate) fn present(program: &str, package: &str) -> Result<(), Fault> {
+pub(crate) fn present(program: &str, package: &str) -> Result<(), BenchError> {
     match Command::new(program).arg("--version").output() {
         Ok(said) => {
             let version = String::from_utf8_lossy(&said.stdout);
             eprintln!("{}", version.lines().next().unwrap_or(program));
             Ok(())
         }
-        Err(error) => Err(Fault::new(format!(
+        Err(error) => Err(BenchError::new(format!(
             "{program} is needed and does not start ({error}): install the package {package}"
         ))),
     }
 }
 
 /// Builds the binary unless it is up to date, so that no stale binary is measured.
-fn build() -> Result<PathBuf, Fault> {
+fn build() -> Result<PathBuf, BenchError> {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
     let mut cargo = Command::new("cargo");
     cargo.args(["build", "--profile", "dist", "--package", "quorate"]).current_dir(&root);
     let status = cargo.status().context("run cargo")?;
     if !status.success() {
-        return Err(Fault::new("building quorate failed; --quorate PATH takes a finished binary"));
+        return Err(BenchError::new(
+            "building quorate failed; --quorate PATH takes a finished binary",
+        ));
     }
     let path = root.join("target/dist/quorate");
     std::fs::canonicalize(&path).context(path.display())

@@ -11,10 +11,10 @@ use std::time::Duration;
 use tokio::runtime::Runtime;
 
 use self::load::Load;
-use crate::fault::{Context, Fault};
+use crate::fault::{BenchError, Context};
 use crate::fleet::{Node, etcd, quorate};
 use crate::meter;
-use crate::place::Place;
+use crate::place::TempDir;
 use crate::sample::median;
 
 const HELP: &str = "\
@@ -39,7 +39,7 @@ struct Options {
 }
 
 /// Returns `None` if only the help was requested.
-fn parse(mut args: impl Iterator<Item = String>) -> Result<Option<Options>, Fault> {
+fn parse(mut args: impl Iterator<Item = String>) -> Result<Option<Options>, BenchError> {
     let quorate = Path::new(env!("CARGO_MANIFEST_DIR")).join("../target/dist/quorate");
     let engine = "memory".to_owned();
     let mut options =
@@ -48,7 +48,7 @@ fn parse(mut args: impl Iterator<Item = String>) -> Result<Option<Options>, Faul
         if flag == "--help" {
             return Ok(None);
         }
-        let missing = || Fault::new(format!("{flag} needs a value\n{HELP}"));
+        let missing = || BenchError::new(format!("{flag} needs a value\n{HELP}"));
         let value = args.next().ok_or_else(missing)?;
         let both = format!("{flag} {value}");
         let number = || value.parse().map(NonZeroU64::get).context(&both);
@@ -59,7 +59,7 @@ fn parse(mut args: impl Iterator<Item = String>) -> Result<Option<Options>, Faul
             ("--engine", "memory" | "disk") => options.engine = value,
             ("--quorate", path) => options.quorate = std::fs::canonicalize(path).context(both)?,
             ("--dir", path) => options.dir = Some(path.into()),
-            _ => return Err(Fault::new(format!("unknown argument {both}\n{HELP}"))),
+            _ => return Err(BenchError::new(format!("unknown argument {both}\n{HELP}"))),
         }
     }
     Ok(Some(options))
@@ -79,17 +79,17 @@ struct Run {
 }
 
 impl Cluster {
-    fn new(nodes: Vec<Node>) -> Result<Self, Fault> {
+    fn new(nodes: Vec<Node>) -> Result<Self, BenchError> {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
         Ok(Self { nodes, runtime: runtime.context("start a runtime")? })
     }
 
     /// The calls go to the leader, and the watcher is at a follower.
-    fn run(&self, load: Load, calls: u64, keys: u64) -> Result<Run, Fault> {
+    fn run(&self, load: Load, calls: u64, keys: u64) -> Result<Run, BenchError> {
         let leader = self.nodes.iter().position(|node| etcd::is_leader(node.port));
-        let leader = leader.ok_or_else(|| Fault::new("no node leads"))?;
+        let leader = leader.ok_or_else(|| BenchError::new("no node leads"))?;
         let ports = (self.nodes[leader].port, self.nodes[(leader + 1) % self.nodes.len()].port);
-        let read = || -> Result<Vec<_>, Fault> {
+        let read = || -> Result<Vec<_>, BenchError> {
             self.nodes.iter().map(|node| meter::read(node.server.pid())).collect()
         };
         let before = read()?;
@@ -101,23 +101,23 @@ impl Cluster {
         Ok(Run { cpu_us: cpu.as_secs_f64() * 1e6 / calls as f64, p99_ms })
     }
 
-    fn resident_mib(&self) -> Result<f64, Fault> {
+    fn resident_mib(&self) -> Result<f64, BenchError> {
         let each = self.nodes.iter().map(|node| meter::resident_kib(node.server.pid()));
         Ok(each.sum::<Result<u64, _>>()? as f64 / 1024.0)
     }
 }
 
-pub(crate) fn run(args: impl Iterator<Item = String>) -> Result<(), Fault> {
+pub(crate) fn run(args: impl Iterator<Item = String>) -> Result<(), BenchError> {
     let Some(options) = parse(args)? else {
         println!("{HELP}");
         return Ok(());
     };
-    let place = Place::new(options.dir.as_deref())?;
+    let place = TempDir::new(options.dir.as_deref())?;
     let flags = ["--engine".to_owned(), options.engine.clone()];
     let ours = quorate::start_with(&options.quorate, &place.subdirectory("quorate")?, 3, &flags)?;
     let ours = Cluster::new(ours)?;
     let theirs = Cluster::new(etcd::start(&place.subdirectory("etcd")?, 3)?)?;
-    let memory = |when: &str| -> Result<(), Fault> {
+    let memory = |when: &str| -> Result<(), BenchError> {
         row(&format!("resident MiB, {when}"), &[(ours.resident_mib()?, theirs.resident_mib()?)]);
         Ok(())
     };

@@ -5,9 +5,9 @@ use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::time::Duration;
 
-use quorate_sim::cluster::{Cluster, Sizes};
+use quorate_sim::cluster::{Cluster, LogThresholds};
 use quorate_sim::member::boot;
-use quorate_sim::world::{Ending, Recording, World};
+use quorate_sim::world::{ExitReason, TraceMode, World};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 /// Sends `bytes` to a node in chunks of `step`, closes the client's side, and returns the response.
@@ -23,8 +23,8 @@ pub fn converse_with_pause(bytes: &[u8], step: usize) -> Vec<u8> {
 }
 
 fn talk(bytes: &[u8], step: usize, pause: Duration) -> Vec<u8> {
-    let mut world = World::new(1, Recording::Digest);
-    let mut cluster = Cluster::new(&mut world, 1, 0, boot(), Sizes::default());
+    let mut world = World::new(1, TraceMode::Digest);
+    let mut cluster = Cluster::new(&mut world, 1, 0, boot(), LogThresholds::default());
     cluster.start_all(&mut world);
     let client = world.add_host("client");
     let (answer, done) = (Rc::new(RefCell::new(Vec::new())), Rc::new(Cell::new(false)));
@@ -57,7 +57,7 @@ fn talk(bytes: &[u8], step: usize, pause: Duration) -> Vec<u8> {
         world.run_for(Duration::from_secs(1));
         if let Some((_, ending)) = world.take_ending() {
             match ending {
-                Ending::Panicked(message) => panic!("{message}"),
+                ExitReason::Panicked(message) => panic!("{message}"),
                 ending => panic!("{ending:?}"),
             }
         }

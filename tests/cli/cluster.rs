@@ -2,9 +2,9 @@
 
 use std::path::Path;
 
-use crate::process::{Directory, Ended, Node, ask, quorate, run, run_command, until};
+use crate::process::{ExitOutput, Node, TestDir, ask, quorate, run, run_command, until};
 
-fn status(addr: &str, args: &[&str]) -> Ended {
+fn status(addr: &str, args: &[&str]) -> ExitOutput {
     run(&[&["status", "--addr", addr], args].concat())
 }
 
@@ -30,7 +30,7 @@ fn three(dir: &Path) -> [Node; 3] {
 
 #[test]
 fn nodes_join_and_status_shows_them_from_everywhere() {
-    let dir = Directory::new();
+    let dir = TestDir::new();
     let nodes = three(dir.path());
     for node in &nodes {
         wait_for_three_voters(&node.addr);
@@ -45,7 +45,7 @@ fn nodes_join_and_status_shows_them_from_everywhere() {
 
 #[test]
 fn a_waiting_node_is_told_apart_and_can_be_added() {
-    let dir = Directory::new();
+    let dir = TestDir::new();
     let first = Node::start_as("n1", &dir.path().join("n1"), &["--bootstrap"]);
     let second = Node::start_as("n2", &dir.path().join("n2"), &[]);
     let ended = status(&second.addr, &[]);
@@ -65,7 +65,7 @@ fn a_waiting_node_is_told_apart_and_can_be_added() {
 
 #[test]
 fn the_health_command_distinguishes_a_live_node_from_a_ready_node() {
-    let dir = Directory::new();
+    let dir = TestDir::new();
     let alone = Node::start_as("n2", &dir.path().join("n2"), &[]);
     let health = |args: &[&str]| run(&[&["health", "--addr", &alone.addr], args].concat());
     assert_eq!(health(&[]).code, Some(0));
@@ -86,7 +86,7 @@ fn the_health_command_distinguishes_a_live_node_from_a_ready_node() {
 
 #[test]
 fn status_reports_a_cluster_without_a_majority_as_unhealthy() {
-    let dir = Directory::new();
+    let dir = TestDir::new();
     let [first, second, third] = three(dir.path());
     wait_for_three_voters(&third.addr);
     drop((first, second));
@@ -99,7 +99,7 @@ fn status_reports_a_cluster_without_a_majority_as_unhealthy() {
 
 #[test]
 fn status_reports_a_learner_whose_leader_has_died_as_unhealthy() {
-    let dir = Directory::new();
+    let dir = TestDir::new();
     let leader = Node::start_as("n1", &dir.path().join("n1"), &["--bootstrap"]);
     let flags = ["--join", &leader.addr, "--learner"];
     let learner = Node::start_as("n2", &dir.path().join("n2"), &flags);
@@ -123,7 +123,7 @@ fn an_unreachable_node_is_named_in_the_error() {
 
 #[test]
 fn a_password_is_asked_for_and_taken_from_a_file() {
-    let dir = Directory::new();
+    let dir = TestDir::new();
     let write = |name: &str, text: &str| {
         let path = dir.path().join(name);
         std::fs::write(&path, text).unwrap();

@@ -2,17 +2,17 @@
 
 use std::path::Path;
 
-use crate::process::{Directory, Ended, quorate, run_command};
+use crate::process::{ExitOutput, TestDir, quorate, run_command};
 
 /// Runs `serve --print-config` with the given configuration file, environment variables and flags.
-fn printed(file: &str, variables: &[(&str, &str)], flags: &[&str]) -> Ended {
-    let dir = Directory::new();
+fn printed(file: &str, variables: &[(&str, &str)], flags: &[&str]) -> ExitOutput {
+    let dir = TestDir::new();
     let path = dir.path().join("q.toml");
     std::fs::write(&path, file).unwrap();
     print_with(&path, variables, flags)
 }
 
-fn print_with(path: &Path, variables: &[(&str, &str)], flags: &[&str]) -> Ended {
+fn print_with(path: &Path, variables: &[(&str, &str)], flags: &[&str]) -> ExitOutput {
     let mut command = quorate();
     command.args(["serve", "--print-config", "--config"]).arg(path).args(flags);
     run_command(command.envs(variables.iter().copied()))
@@ -42,7 +42,7 @@ fn flags_override_variables_which_override_the_file() {
 fn the_printed_configuration_can_be_loaded_again() {
     let flags = ["--id", "n1", "--data-dir", "d", "--join", "a:1,b:2", "--insecure"];
     let first = printed("", &[], &flags);
-    let dir = Directory::new();
+    let dir = TestDir::new();
     let path = dir.path().join("printed.toml");
     std::fs::write(&path, &first.out).unwrap();
     let second = print_with(&path, &[], &[]);

@@ -5,23 +5,23 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::PathBuf;
 use std::process::Command;
 
-use crate::process::{Directory, Ended, Node, quorate, run_command, until};
+use crate::process::{ExitOutput, Node, TestDir, quorate, run_command, until};
 
 /// A home directory with a saved connection to a node that requires a password.
-pub(crate) struct Operator {
+pub(crate) struct SavedLogin {
     node: Node,
-    home: Directory,
+    home: TestDir,
 }
 
-fn start_node(home: &Directory, dir: &str) -> Node {
+fn start_node(home: &TestDir, dir: &str) -> Node {
     let password = home.path().join("password");
     let flags = ["--bootstrap", "--password-file", password.to_str().unwrap()];
     Node::start(&home.path().join(dir), &flags)
 }
 
-impl Operator {
+impl SavedLogin {
     pub(crate) fn new() -> Self {
-        let home = Directory::new();
+        let home = TestDir::new();
         fs::write(home.path().join("password"), "s3cret\n").unwrap();
         let operator = Self { node: start_node(&home, "data"), home };
         let addr = &operator.node.addr;
@@ -51,12 +51,12 @@ impl Operator {
         command
     }
 
-    pub(crate) fn run(&self, line: &str) -> Ended {
+    pub(crate) fn run(&self, line: &str) -> ExitOutput {
         run_command(&mut self.command(line))
     }
 
     #[track_caller]
-    pub(crate) fn succeeds(&self, line: &str) -> Ended {
+    pub(crate) fn succeeds(&self, line: &str) -> ExitOutput {
         let ended = self.run(line);
         assert_eq!(ended.code, Some(0), "{line}: {ended:?}");
         ended
@@ -71,7 +71,7 @@ impl Operator {
 
 #[test]
 fn a_saved_connection_is_private_works_in_any_directory_and_is_named_before_changes() {
-    let operator = Operator::new();
+    let operator = SavedLogin::new();
     let addr = &operator.node.addr;
     assert_eq!(fs::metadata(operator.file()).unwrap().permissions().mode() & 0o777, 0o600);
     assert!(!fs::read_to_string(operator.file()).unwrap().contains("s3cret"));
@@ -88,7 +88,7 @@ fn a_saved_connection_is_private_works_in_any_directory_and_is_named_before_chan
 
 #[test]
 fn the_saved_password_is_used_only_for_the_saved_addresses_and_user() {
-    let operator = Operator::new();
+    let operator = SavedLogin::new();
     // This node would accept the saved password.
     let stranger = start_node(&operator.home, "other");
     let (own, other) = (&operator.node.addr, &stranger.addr);
@@ -107,7 +107,7 @@ fn the_saved_password_is_used_only_for_the_saved_addresses_and_user() {
 
 #[test]
 fn the_file_may_come_from_windows_but_must_be_valid_and_protected() {
-    let operator = Operator::new();
+    let operator = SavedLogin::new();
     let text = fs::read_to_string(operator.file()).unwrap().replace('\n', "\r\n");
     fs::write(operator.file(), format!("\u{feff}{text}")).unwrap();
     operator.succeeds("get greeting");

@@ -2,14 +2,14 @@
 
 use std::io::{Seek as _, Write as _};
 
-use crate::connection::Operator;
+use crate::connection::SavedLogin;
 use crate::process::run_command;
 
 const DOCUMENT: &str = r#"{"name":"a b","items":[1,2]}"#;
 
 #[test]
 fn a_json_document_is_written_from_a_file_and_printed_without_escapes() {
-    let operator = Operator::new();
+    let operator = SavedLogin::new();
     let mut file = tempfile::tempfile().unwrap();
     writeln!(file, "{DOCUMENT}").unwrap();
     file.rewind().unwrap();
@@ -23,7 +23,7 @@ fn a_json_document_is_written_from_a_file_and_printed_without_escapes() {
 
 #[test]
 fn a_collection_is_printed_one_element_per_line_by_the_command_that_get_names() {
-    let operator = Operator::new();
+    let operator = SavedLogin::new();
     assert_eq!(operator.succeeds("shell --raw HSET cart apples 3").out, "1\n");
     operator.fails("get cart", "read it with `quorate shell HGETALL KEY");
     assert_eq!(operator.succeeds("shell --raw HGETALL cart").out, "apples\n3\n");

@@ -5,7 +5,7 @@ use std::path::Path;
 use rustix::process::{Pid, Signal, kill_process};
 
 pub(crate) use crate::launcher::{free_ports, is_free};
-use crate::process::{Directory, Process, ask, quorate, run, until};
+use crate::process::{Process, TestDir, ask, quorate, run, until};
 
 pub(crate) fn start(dir: &Path, port: u16, log: &str) -> Process {
     let mut command = quorate();
@@ -21,7 +21,7 @@ fn leader(text: &str) -> Pid {
 
 #[test]
 fn a_demo_starts_sees_a_node_come_and_go_survives_its_leader_and_resumes() {
-    let dir = Directory::new();
+    let dir = TestDir::new();
     let port = free_ports();
     let mut demo = start(dir.path(), port, "first.log");
     let text = demo.says("Ctrl-C stops all nodes");

@@ -1,7 +1,7 @@
 //! Tests that a development build prints one notice at startup, and an optimized build prints none.
 
 use crate::demo::{free_ports, start};
-use crate::process::{Directory, Node, run};
+use crate::process::{Node, TestDir, run};
 
 const NOTICE: &str = "is a development build";
 
@@ -15,7 +15,7 @@ fn assert_notice(text: &str, command: &str) {
 
 #[test]
 fn serve_logs_the_notice_once_in_the_configured_format() {
-    let dir = Directory::new();
+    let dir = TestDir::new();
     let mut node = Node::start(&dir.path().join("n1"), &["--bootstrap", "--log-format", "json"]);
     assert_eq!(node.process.terminate(), Some(0));
     let log = node.process.text();
@@ -27,7 +27,7 @@ fn serve_logs_the_notice_once_in_the_configured_format() {
 
 #[test]
 fn the_demo_prints_the_notice_once_for_all_nodes() {
-    let dir = Directory::new();
+    let dir = TestDir::new();
     let mut demo = start(dir.path(), free_ports(), "demo.log");
     assert_notice(&demo.says("Ctrl-C stops all nodes"), "`cargo run --release -- demo`");
     assert_eq!(demo.terminate(), Some(0));

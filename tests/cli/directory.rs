@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use crate::process::{Directory, Ended, Node, quorate, run_command};
+use crate::process::{ExitOutput, Node, TestDir, quorate, run_command};
 
 /// Every file below `dir` with its content.
 fn content(dir: &Path) -> BTreeMap<String, Vec<u8>> {
@@ -21,7 +21,7 @@ fn content(dir: &Path) -> BTreeMap<String, Vec<u8>> {
 }
 
 /// Starts a node that must refuse to start with exit code 1.
-fn refused(id: &str, addr: &str, dir: &Path) -> Ended {
+fn refused(id: &str, addr: &str, dir: &Path) -> ExitOutput {
     let mut command = quorate();
     command.args(["serve", "--bootstrap", "--id", id, "--listen", addr, "--data-dir"]).arg(dir);
     let ended = run_command(&mut command);
@@ -31,7 +31,7 @@ fn refused(id: &str, addr: &str, dir: &Path) -> Ended {
 
 #[test]
 fn a_taken_port_leaves_the_directory_alone() {
-    let dir = Directory::new();
+    let dir = TestDir::new();
     let taken = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let addr = taken.local_addr().unwrap().to_string();
     let ended = refused("n1", &addr, &dir.path().join("new"));
@@ -41,7 +41,7 @@ fn a_taken_port_leaves_the_directory_alone() {
 
 #[test]
 fn a_foreign_directory_stays_as_it_is() {
-    let dir = Directory::new();
+    let dir = TestDir::new();
     std::fs::write(dir.path().join("thesis.txt"), "years of work").unwrap();
     let before = content(dir.path());
     let ended = refused("n1", "127.0.0.1:0", dir.path());
@@ -51,7 +51,7 @@ fn a_foreign_directory_stays_as_it_is() {
 
 #[test]
 fn a_file_is_no_directory() {
-    let dir = Directory::new();
+    let dir = TestDir::new();
     let file = dir.path().join("thesis.txt");
     std::fs::write(&file, "years of work").unwrap();
     for place in [file.clone(), file.join("below")] {
@@ -63,7 +63,7 @@ fn a_file_is_no_directory() {
 
 #[test]
 fn a_lost_identity_beside_a_log_is_damage_and_no_foreign_directory() {
-    let dir = Directory::new();
+    let dir = TestDir::new();
     let mut node = Node::start(dir.path(), &["--bootstrap"]);
     assert_eq!(node.process.terminate(), Some(0), "{}", node.process.text());
     let identity = dir.path().join("identity");
@@ -86,7 +86,7 @@ fn a_lost_identity_beside_a_log_is_damage_and_no_foreign_directory() {
 
 #[test]
 fn missing_parts_of_a_log_are_named() {
-    let dir = Directory::new();
+    let dir = TestDir::new();
     let mut node = Node::start(dir.path(), &["--bootstrap"]);
     assert_eq!(node.process.terminate(), Some(0), "{}", node.process.text());
     let log = dir.path().join("log");
@@ -100,7 +100,7 @@ fn missing_parts_of_a_log_are_named() {
 
 #[test]
 fn a_directory_of_a_newer_version_stays_as_it_is() {
-    let dir = Directory::new();
+    let dir = TestDir::new();
     std::fs::write(dir.path().join("lock"), "").unwrap();
     std::fs::write(dir.path().join("identity"), b"QUORNODE\x63what this means is not known yet")
         .unwrap();
@@ -112,7 +112,7 @@ fn a_directory_of_a_newer_version_stays_as_it_is() {
 
 #[test]
 fn a_directory_in_use_is_refused_and_its_node_keeps_running() {
-    let dir = Directory::new();
+    let dir = TestDir::new();
     let data = dir.path().join("n1");
     let node = Node::start(&data, &["--bootstrap"]);
     assert_eq!(node.ask("SET k v"), "+OK");
@@ -123,7 +123,7 @@ fn a_directory_in_use_is_refused_and_its_node_keeps_running() {
 
 #[test]
 fn a_second_start_resumes() {
-    let dir = Directory::new();
+    let dir = TestDir::new();
     let data = dir.path().join("n1");
     let mut node = Node::start(&data, &["--bootstrap"]);
     assert_eq!(node.ask("SET k v"), "+OK");
@@ -136,7 +136,7 @@ fn a_second_start_resumes() {
 /// systemd restarts a node after exit code 1, but not after exit code 2.
 #[test]
 fn settings_that_contradict_the_files_end_with_the_code_for_wrong_settings() {
-    let dir = Directory::new();
+    let dir = TestDir::new();
     let data = dir.path().join("n1");
     let mut node = Node::start(&data, &["--bootstrap"]);
     assert_eq!(node.process.terminate(), Some(0), "{}", node.process.text());

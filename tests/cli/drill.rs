@@ -9,7 +9,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 
 use crate::demo::{free_ports, is_free, start};
-use crate::process::{Directory, Node, Process, ask, quorate, run, until};
+use crate::process::{Node, Process, TestDir, ask, quorate, run, until};
 
 /// Sends the request `line`, such as `GET /`, and returns the status and the full response text.
 fn request(addr: &str, line: &str, headers: &str) -> (u16, String) {
@@ -26,12 +26,12 @@ struct Demo {
     port: u16,
     /// The address of the demo's web page.
     page: String,
-    dir: Directory,
+    dir: TestDir,
 }
 
 impl Demo {
     fn start() -> Self {
-        let (dir, port) = (Directory::new(), free_ports());
+        let (dir, port) = (TestDir::new(), free_ports());
         let mut process = start(dir.path(), port, "demo.log");
         let text = process.says("Ctrl-C stops all nodes");
         let page = text.split("http://").nth(1).unwrap().split('/').next().unwrap().to_owned();
@@ -184,7 +184,7 @@ fn only_a_node_that_stops_alone_waits_for_the_others() {
 
 #[test]
 fn serve_exposes_no_fault_injection() {
-    let dir = Directory::new();
+    let dir = TestDir::new();
     let mut serve = quorate();
     serve.args(["serve", "--bootstrap", "--listen", "127.0.0.1:0", "--stop-on-eof", "--data-dir"]);
     serve.arg(dir.path().join("n1")).env("QUORATE_DEMO_DRILL_PORT", free_ports().to_string());

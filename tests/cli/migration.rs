@@ -1,10 +1,10 @@
 //! Tests what `quorate import` and `quorate export` refuse and report.
 
-use crate::connection::Operator;
+use crate::connection::SavedLogin;
 
 #[test]
 fn an_import_is_refused_only_if_its_own_keys_could_be_evicted() {
-    let operator = Operator::new();
+    let operator = SavedLogin::new();
     operator.succeeds("export dump.rdb");
     operator.succeeds("config set max-memory-policy allkeys-lru");
     operator.fails("import dump.rdb --db 0:5", "eviction is enabled, so");
@@ -18,7 +18,7 @@ fn an_import_is_refused_only_if_its_own_keys_could_be_evicted() {
 
 #[test]
 fn an_import_of_a_backup_reports_what_it_omits_and_how_to_create_the_indexes() {
-    let operator = Operator::new();
+    let operator = SavedLogin::new();
     let create = "FT.CREATE books ON HASH PREFIX 1 book: SCHEMA title TEXT";
     operator.succeeds(&format!("shell {create}"));
     operator.succeeds("user add shop --preset application");
@@ -44,7 +44,7 @@ fn an_import_of_a_backup_reports_what_it_omits_and_how_to_create_the_indexes() {
 
 #[test]
 fn an_import_uses_the_backup_location_in_the_configuration_file() {
-    let operator = Operator::new();
+    let operator = SavedLogin::new();
     operator.succeeds("backup create .");
     operator.succeeds("del greeting");
     let node = format!("listen = '{}'\npassword-file = 'password'\n", operator.addr());
@@ -62,7 +62,7 @@ fn an_import_uses_the_backup_location_in_the_configuration_file() {
 
 #[test]
 fn an_export_reports_what_it_omits_in_every_form_of_output() {
-    let operator = Operator::new();
+    let operator = SavedLogin::new();
     let note = "an export does not contain versioned keys, leases, search indexes";
     assert!(operator.succeeds("export table.rdb").out.contains(note));
     assert!(operator.succeeds("export -").err.contains(note));
@@ -73,7 +73,7 @@ fn an_export_reports_what_it_omits_in_every_form_of_output() {
 
 #[test]
 fn an_export_with_a_json_document_says_that_the_server_needs_a_module() {
-    let operator = Operator::new();
+    let operator = SavedLogin::new();
     let plain = operator.succeeds("export plain.rdb");
     assert!(!plain.out.contains("JSON") && !plain.err.contains("JSON"), "{plain:?}");
 
@@ -85,7 +85,7 @@ fn an_export_with_a_json_document_says_that_the_server_needs_a_module() {
 
 #[test]
 fn an_import_reports_the_omitted_content_of_a_running_source() {
-    let (source, operator) = (Operator::new(), Operator::new());
+    let (source, operator) = (SavedLogin::new(), SavedLogin::new());
     let check = format!(
         "import redis://{} --source-password-file password --scan --db 0:5 --check",
         source.addr()

@@ -4,7 +4,7 @@
 use std::path::Path;
 use std::process::Command;
 
-use crate::process::{Directory, Node, Process, quorate, run_command, until};
+use crate::process::{Node, Process, TestDir, quorate, run_command, until};
 
 /// Builds `quorate serve` with only `args` and a free port. The working and home directories are in
 /// `dir`.
@@ -21,7 +21,7 @@ fn start(dir: &Path, args: &[&str]) -> Node {
 
 #[test]
 fn serve_alone_bootstraps_a_node_and_the_next_one_resumes_it() {
-    let dir = Directory::new();
+    let dir = TestDir::new();
     let mut node = start(dir.path(), &[]);
     assert_eq!(node.ask("SET k v"), "+OK");
     let said = node.process.text();
@@ -36,7 +36,7 @@ fn serve_alone_bootstraps_a_node_and_the_next_one_resumes_it() {
 
 #[test]
 fn a_node_that_was_meant_to_join_never_bootstraps_a_cluster() {
-    let dir = Directory::new();
+    let dir = TestDir::new();
     // The join target is unreachable, so the user retries without the --join flag.
     let mut node = start(dir.path(), &["--id", "n4", "--join", "127.0.0.1:1"]);
     assert_eq!(node.process.terminate(), Some(0));
@@ -54,7 +54,7 @@ fn a_node_that_was_meant_to_join_never_bootstraps_a_cluster() {
 
 #[test]
 fn the_home_directory_is_expanded_in_flags_and_in_the_configuration_file() {
-    let dir = Directory::new();
+    let dir = TestDir::new();
     let mut node = start(dir.path(), &["--bootstrap", "--data-dir=~/q"]);
     assert_eq!(node.ask("SET k v"), "+OK");
     assert_eq!(node.process.terminate(), Some(0));
@@ -65,7 +65,7 @@ fn the_home_directory_is_expanded_in_flags_and_in_the_configuration_file() {
 
 #[test]
 fn data_stay_where_older_versions_have_put_them() {
-    let dir = Directory::new();
+    let dir = TestDir::new();
     let config = dir.path().join("etc");
     std::fs::create_dir(&config).unwrap();
     for (literal, setting) in [("./~/q", "~/q"), ("./data", "data")] {
@@ -80,7 +80,7 @@ fn data_stay_where_older_versions_have_put_them() {
 
 #[test]
 fn members_share_a_secret_though_an_editor_has_marked_one_of_the_files() {
-    let dir = Directory::new();
+    let dir = TestDir::new();
     let secret = "0123456789abcdef";
     for (name, text) in
         [("plain", format!("{secret}\n")), ("marked", format!("\u{feff}{secret}\r\n"))]
@@ -103,7 +103,7 @@ fn members_share_a_secret_though_an_editor_has_marked_one_of_the_files() {
 
 #[test]
 fn an_unusable_join_address_is_reported_promptly() {
-    let dir = Directory::new();
+    let dir = TestDir::new();
     // Like a redis-server, this listener accepts the connection and waits for more input.
     let other = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let addr = other.local_addr().unwrap().to_string();

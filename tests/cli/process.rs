@@ -9,7 +9,7 @@ use std::time::Duration;
 use rustix::process::Signal;
 
 use crate::launcher;
-pub(crate) use crate::launcher::{Directory, Ended};
+pub(crate) use crate::launcher::{ExitOutput, TestDir};
 
 /// A deadline that only ends hanging tests. It is far longer than any step needs, even on a busy
 /// machine.
@@ -23,12 +23,12 @@ pub(crate) fn quorate() -> Command {
 }
 
 /// Runs the binary with `args` to completion.
-pub(crate) fn run(args: &[&str]) -> Ended {
+pub(crate) fn run(args: &[&str]) -> ExitOutput {
     run_command(quorate().args(args))
 }
 
 /// Runs `command` to completion.
-pub(crate) fn run_command(command: &mut Command) -> Ended {
+pub(crate) fn run_command(command: &mut Command) -> ExitOutput {
     launcher::run(command, DEADLINE)
 }
 

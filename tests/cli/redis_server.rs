@@ -14,13 +14,13 @@ use std::process::Command;
 use rustix::process::Signal;
 
 use crate::launcher::free_addr;
-use crate::process::{DEADLINE, Directory, Node, Process, ask, quorate, run, run_command, until};
+use crate::process::{DEADLINE, Node, Process, TestDir, ask, quorate, run, run_command, until};
 
 const INCREMENTS: &str = "appendonlydir/appendonly.aof.1.incr.aof";
 
 /// The data directory and the addresses of one server.
 struct Service {
-    root: Directory,
+    root: TestDir,
     addr: String,
     /// The address for HTTP clients and other nodes.
     listen: String,
@@ -28,7 +28,7 @@ struct Service {
 
 impl Service {
     fn new() -> Self {
-        let service = Self { root: Directory::new(), addr: free_addr(), listen: free_addr() };
+        let service = Self { root: TestDir::new(), addr: free_addr(), listen: free_addr() };
         fs::create_dir(service.path("")).unwrap();
         service
     }
@@ -271,7 +271,7 @@ fn a_check_of_the_files_needs_no_running_node_unless_an_address_is_specified() {
     if TcpStream::connect("127.0.0.1:7400").is_ok() {
         return eprintln!("skipped: a node is running at the default address");
     }
-    let (service, temporary) = (Service::new(), Directory::new());
+    let (service, temporary) = (Service::new(), TestDir::new());
     service.write_increments(3);
     let mut command = quorate();
     command.args(["import", text(&service.path("appendonlydir")), "--check"]);

@@ -6,12 +6,12 @@ use std::process::Stdio;
 
 use rustix::process::Signal;
 
-use crate::process::{DEADLINE, Directory, Node, quorate};
+use crate::process::{DEADLINE, Node, TestDir, quorate};
 
 #[test]
 fn sigterm_and_sigint_end_a_node_with_0() {
     for signal in [Signal::TERM, Signal::INT] {
-        let dir = Directory::new();
+        let dir = TestDir::new();
         let mut node = Node::start(&dir.path().join("n1"), &["--bootstrap"]);
         assert_eq!(node.ask("SET k v"), "+OK");
         node.process.signal(signal);
@@ -22,14 +22,14 @@ fn sigterm_and_sigint_end_a_node_with_0() {
 
 #[test]
 fn a_waiting_node_ends_with_0_too() {
-    let dir = Directory::new();
+    let dir = TestDir::new();
     let mut node = Node::start(&dir.path().join("n1"), &[]);
     assert_eq!(node.process.terminate(), Some(0), "{}", node.process.text());
 }
 
 #[test]
 fn a_node_may_end_with_its_standard_input() {
-    let dir = Directory::new();
+    let dir = TestDir::new();
     let data = dir.path().join("n1");
     let mut command = quorate();
     command.args([
@@ -50,7 +50,7 @@ fn a_node_may_end_with_its_standard_input() {
 
 #[test]
 fn a_second_signal_ends_a_node_at_once() {
-    let dir = Directory::new();
+    let dir = TestDir::new();
     let mut node = Node::start(&dir.path().join("n1"), &["--bootstrap"]);
     assert_eq!(node.ask("SET k v"), "+OK");
     // WAIT blocks for replicas that do not exist, so this client delays the shutdown.
@@ -66,7 +66,7 @@ fn a_second_signal_ends_a_node_at_once() {
 
 #[test]
 fn sighup_puts_the_log_level_of_the_file_into_force() {
-    let dir = Directory::new();
+    let dir = TestDir::new();
     let config = dir.path().join("q.toml");
     std::fs::write(&config, "log-level = \"info\"\n").unwrap();
     let config_arg = config.display().to_string();
@@ -87,7 +87,7 @@ fn sighup_puts_the_log_level_of_the_file_into_force() {
 
 #[test]
 fn logs_can_be_formatted_as_json() {
-    let dir = Directory::new();
+    let dir = TestDir::new();
     let mut node = Node::start(&dir.path().join("n1"), &["--bootstrap", "--log-format", "json"]);
     assert_eq!(node.process.terminate(), Some(0));
     for line in node.process.text().lines() {
@@ -98,7 +98,7 @@ fn logs_can_be_formatted_as_json() {
 
 #[test]
 fn a_service_takes_its_password_from_systemd_and_tells_it_when_it_is_ready_and_when_it_stops() {
-    let dir = Directory::new();
+    let dir = TestDir::new();
     let (socket, credentials) = (dir.path().join("notify"), dir.path().join("credentials"));
     std::fs::create_dir(&credentials).unwrap();
     std::fs::write(credentials.join("quorate_password"), "s3cret\n").unwrap();

@@ -5,7 +5,7 @@ use std::net::{Ipv4Addr, TcpListener};
 use std::path::Path;
 use std::process::Command;
 
-use crate::process::{Directory, Node, quorate, run, run_command, until};
+use crate::process::{Node, TestDir, quorate, run, run_command, until};
 
 /// Runs `quorate serve` with the required flags and `args`. Expects a usage error, and returns the
 /// error output.
@@ -69,7 +69,7 @@ fn missing_arguments_are_reported() {
 
 #[test]
 fn backup_commands_use_the_location_in_the_configuration_file() {
-    let dir = Directory::new();
+    let dir = TestDir::new();
     let file = dir.path().join("node.toml");
     std::fs::write(&file, format!("backup-to = '{}'", dir.path().display())).unwrap();
     let ended = run(&["backup", "list", "--config", file.to_str().unwrap()]);
@@ -133,7 +133,7 @@ fn the_version_includes_its_commit_and_differs_from_a_release() {
         assert_eq!(commit.len(), 8, "{version}");
     }
 
-    let dir = Directory::new();
+    let dir = TestDir::new();
     let node = Node::start(dir.path(), &["--bootstrap"]);
     until("doctor names the version that INFO has", || {
         run(&["doctor", "--addr", &node.addr]).out.contains(version).then_some(())
@@ -142,7 +142,7 @@ fn the_version_includes_its_commit_and_differs_from_a_release() {
 
 #[test]
 fn a_demo_on_a_taken_port_says_so() {
-    let dir = Directory::new();
+    let dir = TestDir::new();
     // A port that leaves free ones after it for the other nodes.
     let taken = (0..)
         .map(|_| TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap())

@@ -1,10 +1,10 @@
 //! Tests `quorate user` against a running node.
 
-use crate::connection::Operator;
+use crate::connection::SavedLogin;
 
 #[test]
 fn a_user_is_added_restricted_given_a_new_password_and_removed() {
-    let operator = Operator::new();
+    let operator = SavedLogin::new();
     let added = operator.succeeds("user add shop --preset application --prefix shop:");
     operator.write("old", &added.out);
     operator.fails("user add shop --preset admin", "already exists");
@@ -35,7 +35,7 @@ fn a_user_is_added_restricted_given_a_new_password_and_removed() {
 
 #[test]
 fn administrators_cannot_lock_themselves_out() {
-    let operator = Operator::new();
+    let operator = SavedLogin::new();
     for change in ["--enabled=false", "--preset reader", "--rule=-acl", "--generate-password"] {
         operator.fails(&format!("user change default {change}"), "lock you out");
     }
@@ -49,7 +49,7 @@ fn administrators_cannot_lock_themselves_out() {
 
 #[test]
 fn a_prefix_with_glob_characters_permits_indexes_and_ranges() {
-    let operator = Operator::new();
+    let operator = SavedLogin::new();
     let added = operator.succeeds("user add shop --preset application --prefix t[1]:");
     operator.write("shop", &added.out);
     let shell = "shell --user shop --password-file shop";
@@ -62,7 +62,7 @@ fn a_prefix_with_glob_characters_permits_indexes_and_ranges() {
 
 #[test]
 fn a_dry_run_agrees_with_the_real_search_command_and_a_denial_is_logged() {
-    let operator = Operator::new();
+    let operator = SavedLogin::new();
     for (name, preset) in [("shop", "application"), ("reports", "reader")] {
         let added = operator.succeeds(&format!("user add {name} --preset {preset} --prefix shop:"));
         operator.write(name, &added.out);

@@ -67,7 +67,7 @@ pub(crate) fn add_serve_args(command: &mut Command, id: &str, addr: &str, data_d
 
 /// The exit code and output of a command.
 #[derive(Debug)]
-pub(crate) struct Ended {
+pub(crate) struct ExitOutput {
     pub(crate) code: Option<i32>,
     pub(crate) out: String,
     pub(crate) err: String,
@@ -75,13 +75,13 @@ pub(crate) struct Ended {
 
 /// Runs `command` to completion. Its output is read afterwards, and so must fit into a pipe.
 #[track_caller]
-pub(crate) fn run(command: &mut Command, limit: Duration) -> Ended {
+pub(crate) fn run(command: &mut Command, limit: Duration) -> ExitOutput {
     let mut child = spawn(command.stdout(Stdio::piped()).stderr(Stdio::piped()));
     let args: Vec<_> = command.get_args().collect();
     let status = wait(&mut child, &format!("the command {args:?} ends"), limit);
     let output = child.wait_with_output().unwrap();
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
-    Ended { code: status.code(), out: text(&output.stdout), err: text(&output.stderr) }
+    ExitOutput { code: status.code(), out: text(&output.stdout), err: text(&output.stderr) }
 }
 
 #[track_caller]
@@ -201,9 +201,9 @@ pub(crate) fn tail(log: &Path, lines: usize) -> String {
 
 /// A temporary directory for data and logs. Dropping deletes the directory unless the test failed.
 #[derive(Debug)]
-pub(crate) struct Directory(TempDir);
+pub(crate) struct TestDir(TempDir);
 
-impl Directory {
+impl TestDir {
     pub(crate) fn new() -> Self {
         Self(TempDir::new().unwrap())
     }
@@ -217,7 +217,7 @@ impl Directory {
     }
 }
 
-impl Drop for Directory {
+impl Drop for TestDir {
     #[allow(clippy::print_stderr, reason = "libtest shows this line with the failure")]
     fn drop(&mut self) {
         if std::thread::panicking() {

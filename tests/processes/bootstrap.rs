@@ -8,7 +8,7 @@ use std::thread;
 use std::time::Duration;
 
 use crate::cluster::Cluster;
-use crate::gate::Gate;
+use crate::gate::GatedProxy;
 use crate::patience::{LONG, until};
 use crate::process::free_addr;
 use crate::seed::Random;
@@ -270,7 +270,7 @@ fn a_node_behind_address_translation_is_reached_at_what_it_advertises() {
     let mut cluster = Cluster::of(1);
     let first = cluster.addr(0).to_owned();
     let node = cluster.plan(&["--join", &first]);
-    let gate = Gate::to(cluster.addr(node));
+    let gate = GatedProxy::to(cluster.addr(node));
     cluster.recipe_mut(node).flags.extend(["--advertise".to_owned(), gate.addr.clone()]);
     cluster.restart(node);
     cluster.wait_for_voters(2);

@@ -20,7 +20,7 @@ pub(crate) enum Outcome<T> {
 }
 
 /// A node's address and the current connection to that node, if any.
-pub(crate) struct Link {
+pub(crate) struct NodeClient {
     addr: String,
     connection: Option<Connection>,
 }
@@ -46,7 +46,7 @@ pub(crate) fn command(words: &[&str]) -> Cmd {
     command
 }
 
-impl Link {
+impl NodeClient {
     pub(crate) fn new(addr: &str) -> Self {
         Self { addr: addr.to_owned(), connection: None }
     }

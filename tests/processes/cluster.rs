@@ -9,9 +9,9 @@ use std::time::{Duration, Instant};
 use rustix::process::Signal;
 use serde_json::Value;
 
-use crate::client::{Link, Outcome};
+use crate::client::{NodeClient, Outcome};
 use crate::http;
-use crate::launcher::Directory;
+use crate::launcher::TestDir;
 use crate::patience::{LONG, check_time, say, until};
 use crate::process::{NodeConfig, Process, free_addr, tail};
 use crate::seed;
@@ -110,7 +110,7 @@ struct Node {
 
 /// Dropping a cluster kills its nodes, and deletes its directory unless the test has failed.
 pub(crate) struct Cluster {
-    dir: Directory,
+    dir: TestDir,
     nodes: Vec<Node>,
     flags: Vec<String>,
     seed: u64,
@@ -157,7 +157,7 @@ impl Cluster {
             None => format!("{} {command} (the test at {place})", seed::assignment(seed)),
         };
         Self {
-            dir: Directory::with_prefix("quorate-test-"),
+            dir: TestDir::with_prefix("quorate-test-"),
             nodes: Vec::new(),
             flags: flags.iter().map(|&flag| flag.to_owned()).collect(),
             seed,
@@ -495,7 +495,7 @@ impl Cluster {
     /// Retries a command on a node until it succeeds. The command must be safe to execute twice.
     #[track_caller]
     pub(crate) fn ask<T: redis::FromRedisValue>(&self, node: usize, words: &[&str]) -> T {
-        let mut link = Link::new(self.addr(node));
+        let mut link = NodeClient::new(self.addr(node));
         until(&format!("{words:?} at {}", self.recipe(node).name), LONG, || {
             match link.call(words) {
                 Outcome::Done(value) => Ok(value),
@@ -517,7 +517,7 @@ impl Cluster {
         words: &[&str],
     ) -> (Outcome<redis::Value>, Duration) {
         let asked = Instant::now();
-        let outcome = Link::new(self.addr(node)).call(words);
+        let outcome = NodeClient::new(self.addr(node)).call(words);
         (outcome, asked.elapsed())
     }
 }

@@ -6,7 +6,7 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 
-use crate::client::{Link, Outcome};
+use crate::client::{NodeClient, Outcome};
 use crate::cluster::{Cluster, ENGINES};
 use crate::patience::{LONG, until};
 
@@ -23,14 +23,14 @@ const WARM: usize = 150;
 
 /// The elements whose write was acknowledged, and the elements whose outcome is unknown.
 #[derive(Default)]
-struct Ledger {
+struct WriteLog {
     done: BTreeSet<String>,
     in_doubt: BTreeSet<String>,
 }
 
 /// Adds elements through each node in turn until `stop` is set.
-fn add(client: usize, addrs: &[String], ledger: &Mutex<Ledger>, stop: &AtomicBool) {
-    let mut links: Vec<_> = addrs.iter().map(|addr| Link::new(addr)).collect();
+fn add(client: usize, addrs: &[String], ledger: &Mutex<WriteLog>, stop: &AtomicBool) {
+    let mut links: Vec<_> = addrs.iter().map(|addr| NodeClient::new(addr)).collect();
     for number in 0.. {
         if stop.load(Ordering::Relaxed) {
             break;
@@ -49,7 +49,7 @@ fn add(client: usize, addrs: &[String], ledger: &Mutex<Ledger>, stop: &AtomicBoo
 
 /// Asserts that all collections on `node` contain the same elements, including every acknowledged
 /// element and no rejected one.
-fn judge(cluster: &Cluster, node: usize, ledger: &Ledger) {
+fn judge(cluster: &Cluster, node: usize, ledger: &WriteLog) {
     let list: Vec<String> = cluster.ask(node, &["LRANGE", "list", "0", "-1"]);
     let all: BTreeSet<String> = list.iter().cloned().collect();
     assert_eq!(all.len(), list.len(), "an element was added twice");
@@ -77,7 +77,7 @@ fn collections_updated_together_stay_consistent_while_nodes_are_killed() {
                 scope.spawn(move || add(client, addrs, ledger, stop));
             }
             let go_on = || {
-                let count = || Mutex::<Ledger>::lock(&ledger).unwrap().done.len();
+                let count = || Mutex::<WriteLog>::lock(&ledger).unwrap().done.len();
                 let wanted = count() + WARM;
                 until("more elements", LONG, || {
                     if count() >= wanted { Ok(()) } else { Err(format!("{} are there", count())) }

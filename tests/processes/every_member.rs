@@ -7,7 +7,7 @@ use std::net::TcpStream;
 use serde_json::{Value, json};
 
 use crate::cluster::{Cluster, JoinMode};
-use crate::http::{self, Answer};
+use crate::http::{self, Response};
 use crate::patience::{LONG, until};
 use crate::quorate::{refused, run};
 use crate::{tls, tool};
@@ -106,7 +106,7 @@ fn the_commands_show_all_members_and_mark_the_one_that_does_not_answer() {
     });
 }
 
-fn post(addr: &str, member: &str, password: &str, commands: &Value) -> Answer {
+fn post(addr: &str, member: &str, password: &str, commands: &Value) -> Response {
     let (line, login) = (format!("POST /v1/nodes/{member}/commands"), format!("Bearer {password}"));
     let body = json!({ "commands": commands }).to_string();
     http::request(addr, &line, &[("Authorization", &login)], body.as_bytes()).unwrap()

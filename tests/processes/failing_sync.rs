@@ -5,7 +5,7 @@ use std::process::{Command, Stdio};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use crate::client::{Link, Outcome, command, connect};
+use crate::client::{NodeClient, Outcome, command, connect};
 use crate::cluster::Cluster;
 use crate::patience::{LONG, check_time, measured};
 use crate::seed::Random;
@@ -85,7 +85,7 @@ fn while_syncs_are_under_way(addr: &str, look: impl FnOnce()) -> Vec<Duration> {
     let stop = AtomicBool::new(false);
     std::thread::scope(|scope| {
         let writer = scope.spawn(|| {
-            let mut link = Link::new(addr);
+            let mut link = NodeClient::new(addr);
             let mut took = Vec::new();
             while !stop.load(Ordering::Relaxed) {
                 let asked = Instant::now();

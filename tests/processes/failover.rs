@@ -8,7 +8,7 @@ use crate::cluster::Cluster;
 use crate::patience::{LONG, say, until};
 use crate::quorate::binary;
 use crate::tool;
-use crate::wire::Wire;
+use crate::wire::VirtualNet;
 
 const TRIAL: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/failover/trial.py");
 const CLIENTS: [&str; 3] = ["redis-py/sentinel", "django-redis/sentinel", "redis-py/cluster"];
@@ -16,7 +16,8 @@ const LIMIT: Duration = Duration::from_secs(400);
 
 fn clients_go_on(fault: &str, security: &str) {
     let has_clients = tool::is_permitted(&["python3", "-c", "import redis, django_redis"]);
-    if !has_clients || !tool::is_there(&["redis-cli", "-v"]) || Wire::between(1, 0).is_none() {
+    if !has_clients || !tool::is_there(&["redis-cli", "-v"]) || VirtualNet::between(1, 0).is_none()
+    {
         return;
     }
     let trial = ["python3", TRIAL, binary()];

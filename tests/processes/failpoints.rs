@@ -22,10 +22,10 @@ use std::collections::BTreeMap;
 use std::time::Instant;
 
 use self::points::{
-    ALONE, AMONG_OTHERS, ENGINE, ENGINE_AMONG_OTHERS, Map, Point, assert_complete, operation,
+    ALONE, AMONG_OTHERS, ENGINE, ENGINE_AMONG_OTHERS, HitCounts, Point, assert_complete, operation,
 };
 use self::scenario::{Scenario, pair, wait_for_the_vote};
-use self::walk::{End, FLAGS, FailpointRun};
+use self::walk::{FLAGS, FailpointRun, ScenarioEnd};
 use crate::patience::{measured, say};
 use crate::seed::Random;
 
@@ -41,7 +41,7 @@ const ENGINE_FLAGS: &[&str] = &["--snapshot-log-size", "1kb", "--engine", "disk"
 const ONCE: &str = "log/ballast ";
 
 fn record(walk: &mut FailpointRun, scenario: Scenario) -> BTreeMap<String, u64> {
-    assert_eq!(scenario.play(walk, None), End::Survived, "{scenario:?}");
+    assert_eq!(scenario.play(walk, None), ScenarioEnd::Survived, "{scenario:?}");
     let mut arrived = walk.arrived();
     arrived.retain(|name, _| !name.starts_with(ONCE));
     arrived
@@ -49,7 +49,7 @@ fn record(walk: &mut FailpointRun, scenario: Scenario) -> BTreeMap<String, u64> 
 
 /// Chooses the scenario in which to test each failpoint. Skips the operations in `elsewhere`, which
 /// other tests cover, unless all failpoints are requested.
-fn plan(map: &Map, elsewhere: &[&str], random: &mut Random) -> Vec<(Scenario, Point)> {
+fn plan(map: &HitCounts, elsewhere: &[&str], random: &mut Random) -> Vec<(Scenario, Point)> {
     let all = std::env::var_os(ALL).is_some();
     let mut names: BTreeMap<&str, Vec<(Scenario, u64)>> = BTreeMap::new();
     for (scenario, counts) in map {
@@ -76,27 +76,27 @@ fn plan(map: &Map, elsewhere: &[&str], random: &mut Random) -> Vec<(Scenario, Po
     plan
 }
 
-fn walk_through(mut walk: FailpointRun, scenarios: &[Scenario], elsewhere: &[&str]) -> Map {
+fn walk_through(mut walk: FailpointRun, scenarios: &[Scenario], elsewhere: &[&str]) -> HitCounts {
     let started = Instant::now();
-    let map: Map = scenarios.iter().map(|&it| (it, record(&mut walk, it))).collect();
+    let map: HitCounts = scenarios.iter().map(|&it| (it, record(&mut walk, it))).collect();
     let mut random = Random::new(walk.cluster.seed());
     for (scenario, mut point) in plan(&map, elsewhere, &mut random) {
         let mut end = scenario.play(&mut walk, Some(&point));
         // Reaching a failpoint depends on timing, so retry the scenario and crash at the first hit.
         for _ in 0..AGAIN {
-            if end == End::Survived {
+            if end == ScenarioEnd::Survived {
                 point.nth = 1;
                 end = scenario.play(&mut walk, Some(&point));
             }
         }
-        if end == End::Survived {
+        if end == ScenarioEnd::Survived {
             // On a busy machine, background work can finish long after the scenario that started
             // it.
             walk.wait_for(&format!("{scenario:?} passes {point:?}"), |_| Err("it lives".into()));
         }
         walk.come_back();
         if matches!(scenario, Scenario::Joining | Scenario::Damage) {
-            assert_eq!(wait_for_the_vote(&mut walk), End::Survived);
+            assert_eq!(wait_for_the_vote(&mut walk), ScenarioEnd::Survived);
         }
     }
     walk.cluster.wait_until_equal();

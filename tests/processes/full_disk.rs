@@ -12,7 +12,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-use crate::client::{Link, Outcome, connect};
+use crate::client::{NodeClient, Outcome, connect};
 use crate::cluster::{Cluster, ENGINES, JoinMode, SHARDS};
 use crate::patience::{LONG, check_time, measured, say, until};
 use crate::sessions::Sessions;
@@ -40,13 +40,13 @@ pub(crate) fn can_mount() -> bool {
 
 /// Fills all free disk space until it is dropped, including space that the disk engine frees by
 /// removing files.
-struct Filler {
+struct DiskFiller {
     path: PathBuf,
     stop: Arc<AtomicBool>,
     thread: Option<JoinHandle<()>>,
 }
 
-impl Filler {
+impl DiskFiller {
     fn at(path: PathBuf) -> Self {
         let mut file = File::create(&path).unwrap();
         take_all(&mut file);
@@ -62,7 +62,7 @@ impl Filler {
     }
 }
 
-impl Drop for Filler {
+impl Drop for DiskFiller {
     fn drop(&mut self) {
         self.stop.store(true, Ordering::Relaxed);
         self.thread.take().map(JoinHandle::join);
@@ -112,7 +112,7 @@ fn write_until(
     value_bytes: usize,
     mut enough: impl FnMut(&[Outcome<String>]) -> bool,
 ) -> Vec<Outcome<String>> {
-    let mut link = Link::new(cluster.addr(through));
+    let mut link = NodeClient::new(cluster.addr(through));
     let mut failed = Vec::new();
     // The number of writes that fit depends on concurrent log truncation, and on who claims freed
     // space first.
@@ -133,7 +133,7 @@ fn write_until(
     panic!("{step} writes of {value_bytes} bytes were not enough: {failed:?}");
 }
 
-fn free(cluster: &Cluster, filler: Filler) -> Instant {
+fn free(cluster: &Cluster, filler: DiskFiller) -> Instant {
     drop(filler);
     let freed = Instant::now();
     until("the node notices the free space", LONG, || {
@@ -143,8 +143,8 @@ fn free(cluster: &Cluster, filler: Filler) -> Instant {
 }
 
 /// Fills the leader's disk, and writes to the leader until it rejects even small writes.
-fn fill_the_leader(cluster: &Cluster) -> Filler {
-    let filler = Filler::at(cluster.on_disk(0, "filler"));
+fn fill_the_leader(cluster: &Cluster) -> DiskFiller {
+    let filler = DiskFiller::at(cluster.on_disk(0, "filler"));
     let mut failed = Vec::new();
     // Smaller values may still fit after large values are rejected.
     for value_bytes in [VALUE_BYTES, VALUE_BYTES / 8, VALUE_BYTES / 64, VALUE_BYTES / 512] {
@@ -178,7 +178,7 @@ fn a_leader_with_free_space_reports_that_a_majority_has_full_disks() {
     cluster.add(JoinMode::Bootstrap);
     let small = [(); 2].map(|()| cluster.add_on_disk(JoinMode::Join, DISK_BYTES));
     cluster.wait_for_voters(3);
-    let fillers = small.map(|node| Filler::at(cluster.on_disk(node, "filler")));
+    let fillers = small.map(|node| DiskFiller::at(cluster.on_disk(node, "filler")));
     write_until(&cluster, 0, VALUE_BYTES, |failed| !failed.is_empty());
     let words = "writes are refused if they add data: the disk of n2, n3 is full";
     assert_eq!(shows_as_full(&cluster, words, 0), ["cluster"; 3]);
@@ -268,7 +268,7 @@ fn a_follower_without_disk_space_renews_leases_and_rejects_other_etcd_writes_at_
         http::request(cluster.addr(node), &format!("POST {path}"), &[], body.as_bytes()).unwrap()
     };
     assert_eq!(post(0, "/v3/lease/grant", r#"{"ID": 7, "TTL": 600}"#).status, 200);
-    let _filler = Filler::at(cluster.on_disk(follower, "filler"));
+    let _filler = DiskFiller::at(cluster.on_disk(follower, "filler"));
     let value = "v".repeat(VALUE_BYTES);
     until("the follower rejects a write", LONG, || {
         cluster.tell(0, &["SET", "large", &value]);
@@ -367,7 +367,7 @@ fn stops_nobody_and_catches_up(flags: &[&str]) {
     let moved = http::request(cluster.addr(0), "POST /v1/cluster/transfer", &[], br#"{"to":"n2"}"#);
     assert_eq!(moved.unwrap().status, 204);
     assert_eq!(cluster.leader(), 1);
-    let filler = Filler::at(cluster.on_disk(0, "filler"));
+    let filler = DiskFiller::at(cluster.on_disk(0, "filler"));
     // The follower may also lag because it is slow, so check that it makes no progress despite
     // further writes.
     let (mut stands_at, mut writes) = (0, 0);
@@ -419,7 +419,7 @@ fn all_shards_keep_serving_while_the_disk_of_one_node_is_full() {
         return;
     }
     let cluster = cluster_with_a_small_disk(3, SHARDS);
-    let filler = Filler::at(cluster.on_disk(0, "filler"));
+    let filler = DiskFiller::at(cluster.on_disk(0, "filler"));
     write_until(&cluster, 1, VALUE_BYTES / 4, |_| {
         http::get(cluster.addr(0), "/readyz").is_ok_and(|ready| ready.text().contains("full"))
     });
@@ -441,7 +441,7 @@ fn fills_and_recovers(nodes: usize, flags: &[&str]) {
     }
     cluster.wait_for_voters(nodes);
     let value = "v".repeat(1_000_000);
-    let mut link = Link::new(cluster.addr(0));
+    let mut link = NodeClient::new(cluster.addr(0));
     for step in 0..5 * SMALL_KEYS {
         let outcome = link.call::<String>(&["SET", &format!("{{k}}{}", step % SMALL_KEYS), &value]);
         // A slow machine may reject a write as overloaded, but the disk must not be reported as

@@ -8,13 +8,13 @@ use std::sync::{Arc, Mutex};
 use std::thread;
 use std::time::Duration;
 
-pub(crate) struct Gate {
+pub(crate) struct GatedProxy {
     pub(crate) addr: String,
     is_open: Arc<AtomicBool>,
     heard: Arc<Mutex<Vec<u8>>>,
 }
 
-impl Gate {
+impl GatedProxy {
     pub(crate) fn to(node: &str) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let addr = listener.local_addr().unwrap().to_string();

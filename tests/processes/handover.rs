@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
-use crate::client::{Link, Outcome};
+use crate::client::{NodeClient, Outcome};
 use crate::cluster::{Cluster, SHARDS};
 use crate::patience::{LONG, check_time, measured, say, until};
 use crate::quorate::done;
@@ -42,7 +42,7 @@ impl PinnedClients {
         let met = Arc::new(Mutex::new(ClientResults::default()));
         let addrs = cluster.addrs();
         let start = |number: usize| {
-            let client = Loyal {
+            let client = PinnedClient {
                 number,
                 home: number % addrs.len(),
                 addrs: addrs.clone(),
@@ -77,7 +77,7 @@ impl PinnedClients {
     }
 }
 
-struct Loyal {
+struct PinnedClient {
     number: usize,
     home: usize,
     addrs: Vec<String>,
@@ -85,9 +85,9 @@ struct Loyal {
     met: Arc<Mutex<ClientResults>>,
 }
 
-impl Loyal {
+impl PinnedClient {
     fn run(self, stop: &AtomicBool) -> BTreeMap<String, String> {
-        let mut link = Link::new(&self.addrs[self.home]);
+        let mut link = NodeClient::new(&self.addrs[self.home]);
         let mut written = BTreeMap::new();
         let mut step = 0;
         while !stop.load(Ordering::Relaxed) {
@@ -110,7 +110,7 @@ impl Loyal {
     }
 
     /// Sends a request, and retries it once on another node if this client's node is shutting down.
-    fn call<T: redis::FromRedisValue>(&self, link: &mut Link, words: &[&str]) -> Option<T> {
+    fn call<T: redis::FromRedisValue>(&self, link: &mut NodeClient, words: &[&str]) -> Option<T> {
         let leaves = || self.leaving.load(Ordering::SeqCst) == self.home;
         let (left_before, outcome) = (leaves(), link.call::<T>(words));
         let why = match outcome {
@@ -123,7 +123,7 @@ impl Loyal {
         let mut failed = vec![why];
         if left_before || leaves() {
             let other = (self.home + 1) % self.addrs.len();
-            match Link::new(&self.addrs[other]).call::<T>(words) {
+            match NodeClient::new(&self.addrs[other]).call::<T>(words) {
                 Outcome::Done(value) => {
                     let mut met = self.met.lock().unwrap();
                     (met.done, met.retried) = (met.done + 1, met.retried + 1);

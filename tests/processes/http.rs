@@ -12,13 +12,13 @@ const LIMIT: Duration = Duration::from_secs(8);
 
 /// An HTTP response.
 #[derive(Clone, Debug)]
-pub(crate) struct Answer {
+pub(crate) struct Response {
     pub(crate) status: u16,
     headers: Vec<(String, String)>,
     pub(crate) body: Vec<u8>,
 }
 
-impl Answer {
+impl Response {
     pub(crate) fn header(&self, name: &str) -> Option<&str> {
         let found = self.headers.iter().find(|(known, _)| known.eq_ignore_ascii_case(name));
         found.map(|(_, value)| value.as_str())
@@ -63,7 +63,7 @@ pub(crate) fn request(
     line: &str,
     headers: &[(&str, &str)],
     body: &[u8],
-) -> io::Result<Answer> {
+) -> io::Result<Response> {
     request_within(LIMIT, addr, line, headers, body)
 }
 
@@ -77,7 +77,7 @@ pub(crate) fn request_within(
     line: &str,
     headers: &[(&str, &str)],
     body: &[u8],
-) -> io::Result<Answer> {
+) -> io::Result<Response> {
     let to = addr.to_socket_addrs()?.next().ok_or(io::ErrorKind::NotFound)?;
     let mut stream = TcpStream::connect_timeout(&to, LIMIT)?;
     stream.set_read_timeout(Some(timeout))?;
@@ -91,13 +91,13 @@ pub(crate) fn request_within(
     stream.write_all(body)?;
     let mut bytes = Vec::new();
     stream.read_to_end(&mut bytes)?;
-    Answer::parse(&bytes)
+    Response::parse(&bytes)
 }
 
 /// `GET path`, without headers.
 ///
 /// # Errors
 /// As [`request`].
-pub(crate) fn get(addr: &str, path: &str) -> io::Result<Answer> {
+pub(crate) fn get(addr: &str, path: &str) -> io::Result<Response> {
     request(addr, &format!("GET {path}"), &[], b"")
 }

@@ -6,11 +6,11 @@ use serde_json::{Value, json};
 
 use crate::audit;
 use crate::cluster::{Cluster, ENGINES, JoinMode};
-use crate::http::{self, Answer};
+use crate::http::{self, Response};
 use crate::patience::{LONG, until};
 
 /// Posts `body` to `/v1/commands`, authenticating with `password` unless it is empty.
-pub(crate) fn post(addr: &str, password: &str, body: &Value) -> Answer {
+pub(crate) fn post(addr: &str, password: &str, body: &Value) -> Response {
     let login = if password.is_empty() { String::new() } else { format!("Bearer {password}") };
     let body = body.to_string();
     http::request(addr, "POST /v1/commands", &[("Authorization", &login)], body.as_bytes()).unwrap()

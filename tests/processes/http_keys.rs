@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use crate::cluster::{Cluster, ENGINES};
-use crate::http::{self, Answer};
+use crate::http::{self, Response};
 use crate::http_commands::run;
 
 pub(crate) fn get(addr: &str, path: &str) -> Value {
@@ -75,7 +75,7 @@ fn a_follower_lists_keys_of_every_type_in_byte_order() {
 fn a_document_is_returned_as_json_and_other_types_are_still_refused() {
     let cluster = Cluster::of(1);
     let addr = cluster.addr(0);
-    let ask = |key: &str, header: (&str, &str)| -> Answer {
+    let ask = |key: &str, header: (&str, &str)| -> Response {
         http::request(addr, &format!("GET /v1/kv/{key}"), &[header], b"").unwrap()
     };
     run(
@@ -131,7 +131,7 @@ fn a_search_through_many_keys_takes_several_pages_and_a_prefix_only_one() {
 fn a_user_sees_only_readable_keys_and_details_only_with_the_commands_that_show_them() {
     let cluster = Cluster::of(1);
     let addr = cluster.addr(0);
-    let ask = |path: &str| -> Answer {
+    let ask = |path: &str| -> Response {
         http::request(addr, &format!("GET {path}"), &[("Authorization", "Bearer pw")], b"").unwrap()
     };
     run(addr, json!([["MSET", "read", "v", "secret", "v", "write", "v"], ["HSET", "rh", "a", 1]]));

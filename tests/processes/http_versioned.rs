@@ -10,11 +10,11 @@ use std::time::Instant;
 use serde_json::{Value, json};
 
 use crate::cluster::{Cluster, ENGINES};
-use crate::http::{self, Answer};
+use crate::http::{self, Response};
 use crate::patience::{LONG, until};
 
 /// Sends a request. `line` is the method and the path relative to `/v1/versioned/`.
-fn ask(addr: &str, line: &str, headers: &[(&str, &str)], body: &str) -> Answer {
+fn ask(addr: &str, line: &str, headers: &[(&str, &str)], body: &str) -> Response {
     let line = line.replacen(' ', " /v1/versioned/", 1);
     http::request(addr, &line, headers, body.as_bytes()).unwrap()
 }
@@ -26,7 +26,7 @@ pub(crate) fn done(addr: &str, line: &str, body: &str) -> Value {
     if answer.body.is_empty() { Value::Null } else { answer.json() }
 }
 
-fn problem(answer: &Answer) -> (u16, String) {
+fn problem(answer: &Response) -> (u16, String) {
     let kind = answer.json()["type"].as_str().unwrap().rsplit('#').next().unwrap().to_owned();
     (answer.status, kind)
 }
@@ -56,9 +56,9 @@ pub(crate) fn wait_for_waiters(addr: &str, name: &str, waiting: u64) {
 }
 
 /// A request whose response is read incrementally. It uses HTTP/1.0, so the body is not chunked.
-struct Pending(BufReader<TcpStream>);
+struct StreamingResponse(BufReader<TcpStream>);
 
-impl Pending {
+impl StreamingResponse {
     fn send(addr: &str, line: &str, headers: &str) -> Self {
         let mut stream = TcpStream::connect(addr).unwrap();
         stream.set_read_timeout(Some(LONG)).unwrap();
@@ -183,7 +183,7 @@ fn a_watch_delivers_each_revision_once_across_a_failover_and_resumes_elsewhere()
     let (leader, followers) = (cluster.leader(), cluster.followers());
     let [one, other] = [0, 1].map(|at| cluster.addr(followers[at]).to_owned());
     let line = "GET watch?prefix=w/&previous=true";
-    let mut at_leader = Pending::send(cluster.addr(leader), line, "");
+    let mut at_leader = StreamingResponse::send(cluster.addr(leader), line, "");
     assert_eq!(at_leader.event("progress").0, "1");
     let puts = [("w/a", "x\n\nid: 9"), ("w/b", ""), ("other", "")];
     let puts = puts.map(|(key, value)| json!({"put": {"key": key, "value": value}}));
@@ -195,7 +195,8 @@ fn a_watch_delivers_each_revision_once_across_a_failover_and_resumes_elsewhere()
     cluster.kill(&[leader]);
     (0..5).for_each(|number| put_once(&one, &format!("w/{number}")));
     // `Last-Event-ID` overrides `from`, because a reconnecting browser repeats the original URL.
-    let mut resumed = Pending::send(&other, &format!("{line}&from=1"), "Last-Event-ID: 2\r\n");
+    let mut resumed =
+        StreamingResponse::send(&other, &format!("{line}&from=1"), "Last-Event-ID: 2\r\n");
     let (id, data) = resumed.event("change");
     assert_eq!((id.as_str(), &data["events"][0]["type"]), ("3", &json!("delete")));
     assert_eq!(data["events"][0]["previous"]["value"], "x\n\nid: 9");
@@ -218,7 +219,7 @@ fn a_lease_is_renewed_listed_and_takes_its_keys_with_it() {
     done(addr, &format!("PUT keys/kept?lease={kept}"), "");
     assert_eq!(done(addr, &format!("POST leases/{kept}/keep-alive"), "")["ttl"], 600);
     assert_eq!(done(addr, &format!("GET leases/{kept}?keys=true"), "")["keys"], json!(["kept"]));
-    let mut watch = Pending::send(addr, "GET watch?from=4", "");
+    let mut watch = StreamingResponse::send(addr, "GET watch?from=4", "");
     assert_eq!(watch.event("change").1["events"], json!([{"type": "delete", "key": "left"}]));
     assert_eq!(done(addr, "GET leases", "")["leases"], json!([kept]));
     let minute = done(addr, "POST leases", r#"{"ttl":"1m"}"#);
@@ -250,7 +251,7 @@ fn a_lock_passes_over_waiters_that_hung_up_or_lost_their_lease_also_after_a_kill
     let mut waiters = Vec::new();
     for (at, lease) in [(addr.as_str(), &hung_up), (addr, &revoked), (cluster.addr(leader), &moved)]
     {
-        waiters.push(Pending::send(at, &claim(lease), ""));
+        waiters.push(StreamingResponse::send(at, &claim(lease), ""));
         wait_for_waiters(addr, "job", waiters.len() as u64);
     }
     drop(waiters.remove(0));
@@ -264,7 +265,7 @@ fn a_lock_passes_over_waiters_that_hung_up_or_lost_their_lease_also_after_a_kill
     let place = keys.find(|key| key["lease"] == moved).unwrap()["create_revision"].clone();
     cluster.kill(&[leader]);
     put_once(addr, "a-leader-is-back");
-    let again = Pending::send(cluster.addr(followers[1]), &claim(&moved), "");
+    let again = StreamingResponse::send(cluster.addr(followers[1]), &claim(&moved), "");
     let release = format!("DELETE locks/job?lease={holder}&token=");
     assert_eq!(ask(addr, &format!("{release}1"), &[], "").status, 404);
     assert_eq!(done(addr, "GET locks/job", "")["holder"]["value"], "me");
@@ -280,9 +281,9 @@ fn a_request_that_hangs_up_does_not_take_the_place_of_a_later_one_with_its_lease
     let addr = cluster.addr(0);
     let (holder, waiter) = (lease(addr, 600), lease(addr, 600));
     done(addr, &format!("POST locks/job?lease={holder}"), "");
-    let mut watch = Pending::send(addr, "GET watch?from=3", "");
+    let mut watch = StreamingResponse::send(addr, "GET watch?from=3", "");
     let [earlier, later] = [(); 2].map(|()| {
-        let pending = Pending::send(addr, &format!("POST locks/job?lease={waiter}"), "");
+        let pending = StreamingResponse::send(addr, &format!("POST locks/job?lease={waiter}"), "");
         watch.event("change");
         pending
     });
@@ -323,7 +324,7 @@ fn a_user_needs_the_category_and_prefix_and_revoking_them_ends_its_watch() {
     for rule in ["off", "-@versioned"] {
         cluster.tell(0, &["ACL", "SETUSER", "ann", "on"]);
         let mut watch =
-            Pending::send(addr, "GET watch?prefix=app/", "Authorization: Bearer pw\r\n");
+            StreamingResponse::send(addr, "GET watch?prefix=app/", "Authorization: Bearer pw\r\n");
         watch.event("progress");
         cluster.tell(0, &["ACL", "SETUSER", "ann", rule]);
         done(addr, "PUT keys/app/later", "");

@@ -2,12 +2,12 @@
 //! different node or after the leader has failed.
 
 use crate::cluster::Cluster;
-use crate::http::{self, Answer};
+use crate::http::{self, Response};
 use crate::patience::{LONG, until};
 
 /// Retries a write with an idempotency key until its outcome is known.
 #[track_caller]
-fn write(cluster: &Cluster, node: usize, line: &str, key: &str, body: &str) -> Answer {
+fn write(cluster: &Cluster, node: usize, line: &str, key: &str, body: &str) -> Response {
     write_with(cluster, node, line, &[("Idempotency-Key", key)], body)
 }
 
@@ -18,7 +18,7 @@ fn write_with(
     line: &str,
     headers: &[(&str, &str)],
     body: &str,
-) -> Answer {
+) -> Response {
     until(line, LONG, || {
         let answer = http::request(cluster.addr(node), line, headers, body.as_bytes());
         match answer.map_err(|error| error.to_string())? {
@@ -119,7 +119,7 @@ fn a_write_sent_to_all_nodes_at_once_takes_effect_once() {
     for round in 0..10 {
         let key = format!("round-{round}");
         let line = format!("PUT /v1/kv/once{round}");
-        let answers: Vec<Answer> = std::thread::scope(|scope| {
+        let answers: Vec<Response> = std::thread::scope(|scope| {
             let send = |node| {
                 let (cluster, line, key) = (&cluster, &line, &key);
                 let headers = [("Idempotency-Key", key.as_str()), ("If-None-Match", "*")];

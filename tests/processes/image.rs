@@ -34,7 +34,7 @@ const JOURNALLED: &str = "loop,data=journal";
 
 /// The disk images. Field order matters: the namespace must be dropped before the images.
 pub(crate) struct Images {
-    keeper: Keeper,
+    keeper: NamespaceHolder,
     /// The first `journalled` disks use full data journalling.
     journalled: usize,
     dir: TempDir,
@@ -42,9 +42,9 @@ pub(crate) struct Images {
 
 /// A process that keeps the namespace alive. It exits when its standard input closes, so it cannot
 /// outlive the test.
-struct Keeper(Child);
+struct NamespaceHolder(Child);
 
-impl Drop for Keeper {
+impl Drop for NamespaceHolder {
     fn drop(&mut self) {
         // The process may have exited already.
         drop(self.0.kill());
@@ -52,7 +52,7 @@ impl Drop for Keeper {
     }
 }
 
-impl Keeper {
+impl NamespaceHolder {
     fn start() -> Result<Self, String> {
         let child = Command::new("unshare")
             .args(["--mount", "sh", "-c", "echo ready; read end"])
@@ -89,7 +89,7 @@ impl Images {
 
     fn try_mounted(count: usize, journalled: usize) -> Result<Self, String> {
         let dir = TempDir::with_prefix("quorate-power-").map_err(|error| error.to_string())?;
-        let images = Self { keeper: Keeper::start()?, journalled, dir };
+        let images = Self { keeper: NamespaceHolder::start()?, journalled, dir };
         for disk in 0..count {
             let made = File::create_new(images.image(disk))
                 .and_then(|file| file.set_len(IMAGE_BYTES))

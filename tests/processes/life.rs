@@ -41,12 +41,12 @@ const REST_MAX: u64 = 64 << 20;
 
 /// The number of successful requests, and the first few errors.
 #[derive(Debug, Default)]
-struct Tally {
+struct RequestCounts {
     done: AtomicU64,
     failed: std::sync::Mutex<Vec<String>>,
 }
 
-impl Tally {
+impl RequestCounts {
     fn count<T, E: std::fmt::Display>(&self, what: &str, outcome: Result<T, E>) {
         match outcome {
             Ok(_) => drop(self.done.fetch_add(1, Ordering::Relaxed)),
@@ -91,7 +91,7 @@ fn info(connection: &mut redis::Connection, name: &str) -> Result<u64, String> {
 }
 
 /// Runs all clients for `time`, and returns the connections that they have left open.
-fn work(addr: &str, time: Duration, tally: &Tally) -> Vec<TcpStream> {
+fn work(addr: &str, time: Duration, tally: &RequestCounts) -> Vec<TcpStream> {
     let end = AtomicBool::new(false);
     let goes_on = || !end.load(Ordering::Relaxed);
     std::thread::scope(|scope| {
@@ -156,7 +156,7 @@ fn live(engine: &[&str], time: Duration) {
     cluster.wait_for_voters(1);
     let addr = cluster.addr(0).to_owned();
     let mut operator = connect(&addr).unwrap();
-    let tally = Tally::default();
+    let tally = RequestCounts::default();
     let leaked = work(&addr, time, &tally);
 
     let done = tally.done.into_inner();

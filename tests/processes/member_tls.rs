@@ -5,7 +5,7 @@ use std::fs;
 use std::path::Path;
 
 use crate::cluster::{Cluster, JoinMode};
-use crate::gate::Gate;
+use crate::gate::GatedProxy;
 use crate::patience::{LONG, until};
 
 fn file(name: &str) -> String {
@@ -31,7 +31,7 @@ fn members_with_a_secret_encrypt_what_they_send() {
         cluster.add(JoinMode::Bootstrap);
         let first = cluster.addr(0).to_owned();
         let node = cluster.plan(&["--join", &first]);
-        let gate = Gate::to(cluster.addr(node));
+        let gate = GatedProxy::to(cluster.addr(node));
         cluster.recipe_mut(node).flags.extend(["--advertise".to_owned(), gate.addr.clone()]);
         cluster.restart(node);
         cluster.wait_for_voters(2);

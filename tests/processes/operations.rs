@@ -42,9 +42,9 @@ pub(crate) fn ports(from: u32) -> String {
 }
 
 /// Kills the nodes that the script has started when it is dropped.
-struct Nodes<'a>(&'a Path);
+struct NodeGuard<'a>(&'a Path);
 
-impl Drop for Nodes<'_> {
+impl Drop for NodeGuard<'_> {
     fn drop(&mut self) {
         for entry in fs::read_dir(self.0).unwrap().flatten() {
             if entry.path().extension().is_some_and(|it| it == "pid") {
@@ -64,7 +64,7 @@ fn the_commands_for_operators_work() {
     }
     let script = include_str!("operations.sh").replace("740", &ports(1_000));
     let dir = TempDir::with_prefix("quorate-operations-").unwrap();
-    let nodes = Nodes(dir.path());
+    let nodes = NodeGuard(dir.path());
     let binary = Path::new(binary()).parent().unwrap();
     let path = format!("{}:{}", binary.display(), std::env::var("PATH").unwrap());
     let output = fs::File::create(dir.path().join("said")).unwrap();

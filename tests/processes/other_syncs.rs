@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-use crate::client::{Link, Outcome, command, connect};
+use crate::client::{NodeClient, Outcome, command, connect};
 use crate::cluster::{Cluster, JoinMode, ON_DISK};
 use crate::http;
 use crate::patience::{LONG, check_time, measured, say, until};
@@ -44,7 +44,7 @@ impl BulkWriter {
         let (addr, stopped) = (cluster.addr(node).to_owned(), Arc::clone(&stop));
         let client = std::thread::spawn(move || {
             let value = "heavy".repeat(HEAVY_BYTES / 5);
-            let mut link = Link::new(&addr);
+            let mut link = NodeClient::new(&addr);
             while !stopped.load(Ordering::Relaxed) {
                 drop(link.call::<String>(&["SET", "heavy", &value]));
             }

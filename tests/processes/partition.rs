@@ -5,7 +5,7 @@ use std::time::Instant;
 
 use crate::cluster::Cluster;
 use crate::patience::measured;
-use crate::wire::{Rule, Wire};
+use crate::wire::{LinkRule, VirtualNet};
 use crate::writer::Load;
 
 const NODES: usize = 3;
@@ -13,8 +13,8 @@ const CLIENTS: usize = 4;
 const WARM: usize = 60;
 
 /// Starts a three-node cluster on its own virtual network, and runs `test` on it.
-fn on_a_wire(test: fn(&mut Cluster, &mut Wire)) {
-    let Some(mut wire) = Wire::between(NODES, crate::seed::get()) else { return };
+fn on_a_wire(test: fn(&mut Cluster, &mut VirtualNet)) {
+    let Some(mut wire) = VirtualNet::between(NODES, crate::seed::get()) else { return };
     wire.run(|wire| {
         let mut cluster = Cluster::empty(&[]);
         for _ in 0..NODES {
@@ -27,13 +27,17 @@ fn on_a_wire(test: fn(&mut Cluster, &mut Wire)) {
 
 /// Blocks the leader's packets in one direction under load. The other nodes must elect a new
 /// leader, and the old leader must rejoin afterwards.
-fn cut_the_leader(cluster: &mut Cluster, wire: &mut Wire, cut: fn(&mut Wire, usize, usize, Rule)) {
+fn cut_the_leader(
+    cluster: &mut Cluster,
+    wire: &mut VirtualNet,
+    cut: fn(&mut VirtualNet, usize, usize, LinkRule),
+) {
     let load = Load::judged(cluster, CLIENTS);
     load.go_on(WARM);
     for _ in 0..2 {
         let (leader, followers) = (cluster.leader(), cluster.followers());
         let moment = Instant::now();
-        followers.iter().for_each(|&follower| cut(wire, leader, follower, Rule::CUT));
+        followers.iter().for_each(|&follower| cut(wire, leader, follower, LinkRule::CUT));
         let next = cluster.leader_among(&followers);
         measured("the others agreed on a new leader after", &moment.elapsed());
         assert_ne!(next, leader);
@@ -45,7 +49,7 @@ fn cut_the_leader(cluster: &mut Cluster, wire: &mut Wire, cut: fn(&mut Wire, usi
         };
         assert!(lost > 0, "nothing was lost: the wire was not cut");
         let moment = Instant::now();
-        followers.iter().for_each(|&follower| cut(wire, leader, follower, Rule::default()));
+        followers.iter().for_each(|&follower| cut(wire, leader, follower, LinkRule::default()));
         cluster.wait_until_ready();
         measured("healed after", &moment.elapsed());
     }
@@ -73,11 +77,11 @@ fn a_follower_cut_off_in_one_direction_does_not_depose_the_leader() {
         let (leader, follower) = (cluster.leader(), cluster.followers()[0]);
         let load = Load::judged(cluster, CLIENTS);
         for (from, to) in [(leader, follower), (follower, leader)] {
-            wire.set(from, to, Rule::CUT);
+            wire.set(from, to, LinkRule::CUT);
             load.go_on(2 * WARM);
             let others: Vec<_> = (0..NODES).filter(|&node| node != follower).collect();
             assert_eq!(cluster.leader_among(&others), leader);
-            wire.set(from, to, Rule::default());
+            wire.set(from, to, LinkRule::default());
             cluster.wait_until_ready();
         }
         load.prove(cluster);
@@ -87,13 +91,13 @@ fn a_follower_cut_off_in_one_direction_does_not_depose_the_leader() {
 #[test]
 fn packet_delay_and_loss_only_slow_the_cluster_down() {
     on_a_wire(|cluster, wire| {
-        wire.set_all(Rule { delay_ms: 15, jitter_ms: 30, loss_percent: 3 });
+        wire.set_all(LinkRule { delay_ms: 15, jitter_ms: 30, loss_percent: 3 });
         let started = Instant::now();
         let load = Load::judged(cluster, CLIENTS);
         load.go_on(3 * WARM);
         let took = started.elapsed();
         measured(&format!("{} writes over bad wires", 3 * WARM), &took);
-        wire.set_all(Rule::default());
+        wire.set_all(LinkRule::default());
         load.prove(cluster);
         let lost: u64 = (0..NODES).map(|node| wire.counts(node, (node + 1) % NODES).1).sum();
         assert!(lost > 0, "nothing was lost: the wire is too good");

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use redis::Value;
 
-use crate::client::{Link, Outcome, command, connect};
+use crate::client::{NodeClient, Outcome, command, connect};
 use crate::cluster::Cluster;
 use crate::http;
 use crate::patience::{LONG, check_time, measured, say, until};
@@ -130,7 +130,7 @@ fn a_paused_follower_costs_the_others_nothing_and_catches_up() {
     let mut cluster = Cluster::of(3);
     let (leader, follower) = (cluster.leader(), cluster.followers()[0]);
     cluster.pause(follower);
-    let mut link = Link::new(cluster.addr(leader));
+    let mut link = NodeClient::new(cluster.addr(leader));
     let mut slowest = Duration::ZERO;
     for step in 0..200 {
         let asked = Instant::now();

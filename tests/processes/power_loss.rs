@@ -8,7 +8,7 @@
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-use crate::client::Link;
+use crate::client::NodeClient;
 use crate::cluster::{Cluster, JoinMode, SHARDS};
 use crate::image::Images;
 use crate::patience::{measured, say};
@@ -31,13 +31,13 @@ const HEAVY_BYTES: usize = 4 << 20;
 const SMALL_SNAPSHOTS: &[&str] = &["--snapshot-log-size", "64kb"];
 
 /// Field order matters: the nodes must stop before their disks are unmounted.
-struct World {
+struct Fixture {
     cluster: Cluster,
     images: Images,
     random: Random,
 }
 
-impl World {
+impl Fixture {
     /// Starts three voters with alternating engines, each on its own disk and under the command
     /// prefix `wrapper`. `journalled` of the disks use full data journalling.
     #[track_caller]
@@ -101,7 +101,7 @@ impl World {
         let addr = self.cluster.addr(self.random.below(NODES)).to_owned();
         let value = "heavy".repeat(HEAVY_BYTES / 5);
         std::thread::spawn(move || {
-            drop(Link::new(&addr).call::<String>(&["SET", "heavy", &value]));
+            drop(NodeClient::new(&addr).call::<String>(&["SET", "heavy", &value]));
         })
     }
 }
@@ -121,7 +121,7 @@ fn every_acknowledged_write_survives_power_loss_in_all_shards() {
 fn survives(flags: &[&str], rounds_max: usize) {
     // One disk uses data journalling, so it also loses unsynced direct writes that the other disks
     // keep.
-    let Some(mut world) = World::started_by(&[], 1, flags) else { return };
+    let Some(mut world) = Fixture::started_by(&[], 1, flags) else { return };
     let started = Instant::now();
     // The simulator's clients mix slots and expect a single order across all keys, so they cannot
     // run with shards.
@@ -151,7 +151,7 @@ fn survives(flags: &[&str], rounds_max: usize) {
 /// data journalling, because direct writes would otherwise reach the device immediately.
 #[test]
 fn nodes_whose_fsync_lies_lose_acknowledged_writes_when_all_lose_power_at_once() {
-    let Some(mut world) = World::started_by(&["eatmydata"], NODES, &[]) else { return };
+    let Some(mut world) = Fixture::started_by(&["eatmydata"], NODES, &[]) else { return };
     // Persist the cluster membership, so that only later writes can be lost.
     EVERYBODY.iter().for_each(|&node| world.images.sync(node));
     let load = Load::start(&world.cluster, CLIENTS);

@@ -11,7 +11,7 @@ use std::time::Duration;
 use serde_json::Value;
 
 use crate::launcher;
-pub(crate) use crate::launcher::Ended;
+pub(crate) use crate::launcher::ExitOutput;
 
 /// A timeout for subcommands, which normally finish within their own timeouts.
 const LIMIT: Duration = Duration::from_secs(90);
@@ -71,7 +71,7 @@ pub(crate) fn command(args: &[&str]) -> Command {
 
 /// Runs `quorate` with `args`.
 #[track_caller]
-pub(crate) fn run(args: &[&str]) -> Ended {
+pub(crate) fn run(args: &[&str]) -> ExitOutput {
     launcher::run(command(args).stdin(Stdio::null()), LIMIT)
 }
 

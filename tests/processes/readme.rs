@@ -15,9 +15,9 @@ use crate::tool;
 const README: &str = include_str!("../../README.md");
 
 /// Stops the demo and its nodes when it is dropped.
-struct Demo(Child);
+struct DemoGuard(Child);
 
-impl Drop for Demo {
+impl Drop for DemoGuard {
     fn drop(&mut self) {
         // The process may have exited already.
         kill_process(Pid::from_child(&self.0), Signal::INT).unwrap_or_default();
@@ -44,7 +44,7 @@ fn the_first_commands_of_the_readme_work() {
                 let mut command = quorate();
                 command.args(["demo", "--port", &format!("{ports}0")]).current_dir(&dir);
                 let said = fs::File::create(dir.path().join("said")).unwrap();
-                demo = Some(Demo(command.stdout(said).stdin(Stdio::null()).spawn().unwrap()));
+                demo = Some(DemoGuard(command.stdout(said).stdin(Stdio::null()).spawn().unwrap()));
                 for node in 0..3 {
                     let addr = format!("127.0.0.1:{ports}{node}");
                     until("the demo is ready", LONG, || {

@@ -12,11 +12,11 @@ use std::time::Duration;
 use quorate_env::tasks::Task;
 use quorate_env::{Env, Rng};
 use quorate_sim::check::tokens::{self, Incidents};
-use quorate_sim::check::{Judgement, Violation, judge};
+use quorate_sim::check::{CheckResult, Violation, judge};
 use quorate_sim::client::probe::{ProbeTargets, Progress, probe};
 use quorate_sim::client::workload::session;
-use quorate_sim::client::{Clients, Trust, swarm, web};
-use quorate_sim::world::Now;
+use quorate_sim::client::{Clients, ReadLevel, swarm, web};
+use quorate_sim::world::TrueClock;
 use tokio::runtime::Builder;
 use tokio::task::LocalSet;
 
@@ -54,22 +54,22 @@ pub(crate) struct Verdict {
 
 /// A set of running client sessions.
 pub(crate) struct Sessions {
-    stop: Arc<Stop>,
+    stop: Arc<StopState>,
     thread: Option<JoinHandle<Verdict>>,
 }
 
 /// The stop flag, the nodes that must be serving at that time, and the number of completed
 /// operations.
 #[derive(Default)]
-struct Stop {
+struct StopState {
     said: AtomicBool,
     nodes: Mutex<Vec<String>>,
     done: AtomicU64,
 }
 
-struct Seeded(Mutex<Random>);
+struct SeededRng(Mutex<Random>);
 
-impl Rng for Seeded {
+impl Rng for SeededRng {
     fn next_u64(&self) -> u64 {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).next()
     }
@@ -89,7 +89,7 @@ impl Sessions {
         seed: u64,
         configure: impl FnOnce(Clients) -> Clients + Send + 'static,
     ) -> Self {
-        let stop: Arc<Stop> = Arc::default();
+        let stop: Arc<StopState> = Arc::default();
         let asked = Arc::clone(&stop);
         let thread = thread::spawn(move || {
             let runtime = Builder::new_current_thread().enable_all().build().unwrap();
@@ -148,11 +148,11 @@ async fn play(
     count: u32,
     seed: u64,
     configure: impl FnOnce(Clients) -> Clients,
-    stop: &Stop,
+    stop: &StopState,
 ) -> Verdict {
-    let rng = Arc::new(Seeded(Mutex::new(Random::new(seed))));
+    let rng = Arc::new(SeededRng(Mutex::new(Random::new(seed))));
     let env = Env { rng, ..quorate_env::real::env() };
-    let clients = configure(Clients::new(Now::of_machine(Arc::clone(&env.clock)), nodes));
+    let clients = configure(Clients::new(TrueClock::of_machine(Arc::clone(&env.clock)), nodes));
     let (at_work, swarming) = (Rc::new(Cell::new(0)), Rc::new(Cell::new(0)));
     let start = |at_work: &Rc<Cell<u32>>, session: Task| {
         at_work.set(at_work.get() + 1);
@@ -165,7 +165,7 @@ async fn play(
     for number in 1..=count {
         // Some sessions use stale reads. None relies on clocks, because these tests pause
         // processes.
-        let trust = if number % 4 == 3 { Trust::Nobody } else { Trust::Quorum };
+        let trust = if number % 4 == 3 { ReadLevel::Nobody } else { ReadLevel::Quorum };
         let (clients, window) = (clients.clone(), env.clone());
         start(&swarming, swarm::session(clients.clone(), env.clone()));
         start(
@@ -211,6 +211,6 @@ async fn play(
         judgement.violations.push(Violation::new("live", evidence));
     }
     let (done, not_applied, unknown) = history.outcomes();
-    let Judgement { violations, undecided, placed, loose } = judgement;
+    let CheckResult { violations, undecided, placed, loose } = judgement;
     Verdict { violations, undecided, placed, loose, done, not_applied, unknown, swarm_done }
 }

@@ -8,20 +8,20 @@ use crate::cluster::{Cluster, ENGINES, JoinMode};
 use crate::patience::LONG;
 use crate::quorate::{done, json};
 use crate::users::nodes::wait_until_serving;
-use crate::wire::{Rule, Wire};
+use crate::wire::{LinkRule, VirtualNet};
 
 const OLD: [usize; 3] = [0, 1, 2];
 const STANDBY: usize = 3;
-const FAR: Rule = Rule { delay_ms: 40, jitter_ms: 0, loss_percent: 0 };
+const FAR: LinkRule = LinkRule { delay_ms: 40, jitter_ms: 0, loss_percent: 0 };
 
-fn between_regions(wire: &mut Wire, rule: Rule) {
+fn between_regions(wire: &mut VirtualNet, rule: LinkRule) {
     for node in OLD {
         wire.set(node, STANDBY, rule);
         wire.set(STANDBY, node, rule);
     }
 }
 
-fn two_regions(wire: &mut Wire, flags: &[&str]) -> Cluster {
+fn two_regions(wire: &mut VirtualNet, flags: &[&str]) -> Cluster {
     let mut cluster = Cluster::empty(flags);
     let secret = cluster.dir().join("secret");
     fs::write(&secret, "the secret of both regions, long enough").unwrap();
@@ -71,17 +71,17 @@ fn assert_the_old_region_ends(cluster: &mut Cluster, new: &str) {
 
 #[test]
 fn a_region_that_was_cut_off_stops_when_it_returns_and_keeps_the_writes_that_were_lost() {
-    let Some(mut wire) = Wire::between(4, crate::seed::get()) else { return };
+    let Some(mut wire) = VirtualNet::between(4, crate::seed::get()) else { return };
     wire.run(|wire| {
         let mut cluster = two_regions(wire, ENGINES[0]);
-        between_regions(wire, Rule::CUT);
+        between_regions(wire, LinkRule::CUT);
         let new = take_over(&mut cluster);
         let leader = cluster.leader_among(&OLD);
         cluster.tell(leader, &["SET", "lost", "v"]);
         between_regions(wire, FAR);
         assert_the_old_region_ends(&mut cluster, &new);
 
-        between_regions(wire, Rule::CUT);
+        between_regions(wire, LinkRule::CUT);
         cluster.restart(leader);
         assert_eq!(cluster.wait_for_end(leader, LONG).code(), Some(3));
         let old = dir(&cluster, leader);
@@ -97,7 +97,7 @@ fn a_region_that_was_cut_off_stops_when_it_returns_and_keeps_the_writes_that_wer
 
 #[test]
 fn a_region_that_starts_again_stops_and_its_machines_join_the_new_cluster() {
-    let Some(mut wire) = Wire::between(4, crate::seed::get()) else { return };
+    let Some(mut wire) = VirtualNet::between(4, crate::seed::get()) else { return };
     wire.run(|wire| {
         let mut cluster = two_regions(wire, ENGINES[1]);
         cluster.kill(&OLD);

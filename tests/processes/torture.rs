@@ -23,14 +23,14 @@ use std::time::{Duration, Instant};
 use quorate_sim::client::Clients;
 use quorate_sim::client::swarm::Families;
 
-use self::kept::Kept;
+use self::kept::LongLivedKeys;
 use self::nemesis::{Nemesis, SPARES};
 use crate::patience::say;
 use crate::process::NodeConfig;
 use crate::seed;
 use crate::sessions::Sessions;
 use crate::wall_clock;
-use crate::wire::Wire;
+use crate::wire::VirtualNet;
 
 const SESSIONS: u32 = 8;
 /// The operations that must complete per planned second of faults. The storm is extended until they
@@ -90,15 +90,15 @@ impl Plan {
 fn episode(plan: &Plan) {
     say(&format!("again: {} ({} s)", plan.again(), plan.storm.as_secs()));
     let library = wall_clock::library();
-    match Wire::between(plan.nodes + SPARES, plan.seed) {
+    match VirtualNet::between(plan.nodes + SPARES, plan.seed) {
         Some(mut wire) => wire.run(|wire| play(plan, Some(wire), library.as_deref())),
         None => play(plan, None, library.as_deref()),
     }
 }
 
-fn play(plan: &Plan, wire: Option<&mut Wire>, library: Option<&str>) {
+fn play(plan: &Plan, wire: Option<&mut VirtualNet>, library: Option<&str>) {
     let mut nemesis = Nemesis::new(plan, wire, library);
-    let kept = Kept::set(&nemesis.cluster);
+    let kept = LongLivedKeys::set(&nemesis.cluster);
     let families = plan.families();
     let configure = |clients| Clients { families, ..clients };
     let sessions = Sessions::start_with(nemesis.cluster.addrs(), SESSIONS, plan.seed, configure);

@@ -75,12 +75,12 @@ fn wall_ms() -> i64 {
 /// A time on both the host's monotonic clock and its wall clock. The host's wall clock can jump
 /// during a test, for example when a virtual machine resumes, which would distort measurements.
 #[derive(Clone, Copy)]
-struct Moment {
+struct ClockReading {
     monotonic: Instant,
     wall_ms: i64,
 }
 
-impl Moment {
+impl ClockReading {
     fn now() -> Self {
         Self { monotonic: Instant::now(), wall_ms: wall_ms() }
     }
@@ -100,14 +100,14 @@ fn ahead_ms(cluster: &Cluster, node: usize) -> i64 {
 }
 
 /// A cluster of three, each with a clock of its own.
-struct Clocks {
+struct SkewedCluster {
     cluster: Cluster,
     clocks: Vec<WallClock>,
     /// The time at which the long-lived keys were set.
-    set: Moment,
+    set: ClockReading,
 }
 
-impl Clocks {
+impl SkewedCluster {
     fn of_three(library: &str) -> Self {
         let mut cluster = Cluster::empty(&[]);
         let mut clocks = Vec::new();
@@ -120,7 +120,7 @@ impl Clocks {
         cluster.wait_for_voters(3);
         cluster.tell(0, &["SET", "stays", "v", "EX", &LONG_TTL_S.to_string()]);
         cluster.tell(0, &["SET", "goes", "v", "PX", "200"]);
-        let clocks = Self { cluster, clocks, set: Moment::now() };
+        let clocks = Self { cluster, clocks, set: ClockReading::now() };
         clocks.wait_until_gone("goes");
         clocks
     }
@@ -135,7 +135,7 @@ impl Clocks {
 
     #[track_caller]
     fn wait_until_gone(&self, key: &str) -> Duration {
-        let asked = Moment::now();
+        let asked = ClockReading::now();
         until("the key expires", LONG, || match self.cluster.ask::<i64>(0, &["EXISTS", key]) {
             0 => Ok(()),
             _ => Err("it exists".to_owned()),
@@ -173,7 +173,7 @@ impl Clocks {
 #[test]
 fn a_wall_clock_that_jumps_by_hours_neither_expires_keys_nor_brings_them_back() {
     let Some(library) = library() else { return };
-    let world = Clocks::of_three(&library);
+    let world = SkewedCluster::of_three(&library);
     let load = Load::judged(&world.cluster, 3);
     load.go_on(40);
     for ahead in [5 * HOURS, -5 * HOURS] {
@@ -205,7 +205,7 @@ fn a_wall_clock_that_jumps_by_hours_neither_expires_keys_nor_brings_them_back() 
 #[test]
 fn a_node_restarted_with_a_wrong_clock_does_not_lead_and_loses_nothing() {
     let Some(library) = library() else { return };
-    let mut world = Clocks::of_three(&library);
+    let mut world = SkewedCluster::of_three(&library);
     let load = Load::judged(&world.cluster, 3);
     for ahead in [24 * HOURS, -24 * HOURS] {
         let leader = world.cluster.leader();
@@ -228,7 +228,7 @@ fn a_node_restarted_with_a_wrong_clock_does_not_lead_and_loses_nothing() {
 #[test]
 fn clocks_that_drift_apart_change_no_time_to_live() {
     let Some(library) = library() else { return };
-    let world = Clocks::of_three(&library);
+    let world = SkewedCluster::of_three(&library);
     let load = Load::judged(&world.cluster, 3);
     let started = Instant::now();
     let (leader, follower) = (world.cluster.leader(), world.cluster.followers()[0]);

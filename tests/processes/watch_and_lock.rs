@@ -14,12 +14,12 @@ use crate::quorate;
 use crate::quorate::binary;
 
 /// A background command whose output goes to a file. The command is killed on drop.
-struct Running {
+struct RunningCommand {
     child: Child,
     out: PathBuf,
 }
 
-impl Running {
+impl RunningCommand {
     fn start(dir: &Path, name: &str, args: &[&str]) -> Self {
         let out = dir.join(name);
         let mut command = quorate::command(args);
@@ -45,7 +45,7 @@ impl Running {
     }
 }
 
-impl Drop for Running {
+impl Drop for RunningCommand {
     fn drop(&mut self) {
         if self.child.try_wait().unwrap().is_none() {
             self.terminate();
@@ -65,7 +65,7 @@ fn watch_prints_every_change_once_when_its_node_is_killed() {
     let (addrs, leader) = (leader_first(&cluster), cluster.leader());
     let addr = &cluster.addr(cluster.followers()[0]).to_owned();
     let args = ["watch", "w/", "--prefix", "--from", "1", "--count", "4", "--addr", &addrs];
-    let mut watch = Running::start(cluster.dir(), "watch", &args);
+    let mut watch = RunningCommand::start(cluster.dir(), "watch", &args);
     done(addr, "PUT keys/w/a%20b", "\x1b[2J\n");
     watch.lines(1);
     cluster.kill(&[leader]);
@@ -89,7 +89,7 @@ fn a_silent_watch_says_that_its_key_was_set_among_redis_keys() {
     let (addr, out) = (cluster.addr(0), cluster.dir().join("errors"));
     let mut command = quorate::command(&["watch", "config/", "--prefix", "--addr", addr]);
     command.stdin(Stdio::null()).stderr(File::create(&out).unwrap());
-    let watch = Running { child: command.spawn().unwrap(), out };
+    let watch = RunningCommand { child: command.spawn().unwrap(), out };
     quorate::done(&["set", "config/a", "1", "--addr", addr]);
     assert!(watch.lines(1)[0].contains("`quorate set --versioned`"));
 }
@@ -113,12 +113,12 @@ fn lock_gives_the_command_its_token_and_has_its_exit_code() {
     assert_eq!(lock(&["--ttl", "1", "--", "true"]).code, Some(2));
 
     let args = ["lock", "job", "--addr", addr, "--", "sh", "-c", "echo in; exec sleep 600"];
-    let mut holder = Running::start(cluster.dir(), "holder", &args);
+    let mut holder = RunningCommand::start(cluster.dir(), "holder", &args);
     holder.lines(1);
     for wait in ["0", "1"] {
         assert_eq!(lock(&["--wait", wait, "--", "true"]).code, Some(75));
     }
-    let mut waiter = Running::start(cluster.dir(), "waiter", &args);
+    let mut waiter = RunningCommand::start(cluster.dir(), "waiter", &args);
     wait_for_waiters(addr, "job", 1);
     let (held, locks) =
         (done(addr, "GET locks/job", ""), quorate::json(&["locks", "--addr", addr]));
@@ -131,7 +131,7 @@ fn lock_gives_the_command_its_token_and_has_its_exit_code() {
         assert_eq!(running.code(), Some(143));
     }
     let slow = r#"sh -c 'trap "sleep 0.3; echo out; exit" TERM; echo in; sleep 600 & wait' & wait"#;
-    let mut shell = Running::start(cluster.dir(), "shell", &[&args[..7], &[slow]].concat());
+    let mut shell = RunningCommand::start(cluster.dir(), "shell", &[&args[..7], &[slow]].concat());
     shell.lines(1);
     shell.terminate();
     assert_eq!(shell.code(), Some(143));
@@ -149,7 +149,7 @@ fn lock_runs_one_command_at_a_time_when_its_node_is_killed() {
     let args = ["lock", "job", "--ttl", "30", "--addr", &addrs, "--", "sh", "-c", script];
     let mut all = Vec::new();
     for waiting in 0..3 {
-        all.push(Running::start(cluster.dir(), &format!("lock{waiting}"), &args));
+        all.push(RunningCommand::start(cluster.dir(), &format!("lock{waiting}"), &args));
         wait_for_waiters(addr, "job", waiting);
     }
     all[0].lines(1);
@@ -169,7 +169,7 @@ fn lock_stops_its_command_when_the_lock_is_deleted_or_no_node_answers() {
     let script = "trap '' TERM; sleep 600 & trap 'echo term' TERM; echo $!; while :; do wait; done";
     let args = ["lock", "job", "--ttl", "5", "--addr", addr, "--", "sh", "-c", script];
     for is_deleted in [true, false] {
-        let mut holder = Running::start(cluster.dir(), "holder", &args);
+        let mut holder = RunningCommand::start(cluster.dir(), "holder", &args);
         let started = holder.lines(1).remove(0);
         if is_deleted {
             done(addr, "POST txn", r#"{"then":[{"delete":{"prefix":"job/"}}]}"#);

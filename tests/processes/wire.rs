@@ -24,26 +24,26 @@ const FLAGS: &[&str] = &["--insecure"];
 
 /// The delay and loss of packets in one direction.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Rule {
+pub(crate) struct LinkRule {
     pub(crate) delay_ms: u32,
     pub(crate) jitter_ms: u32,
     pub(crate) loss_percent: u32,
 }
 
-impl Rule {
+impl LinkRule {
     /// Nothing gets through.
     pub(crate) const CUT: Self = Self { delay_ms: 0, jitter_ms: 0, loss_percent: 100 };
 }
 
 /// The virtual network. Hosts are numbered from 0 like nodes, and the last host runs the clients.
-pub(crate) struct Wire {
+pub(crate) struct VirtualNet {
     child: Child,
     orders: ChildStdin,
     answers: BufReader<ChildStdout>,
     holders: Vec<String>,
 }
 
-impl Wire {
+impl VirtualNet {
     /// Creates a network for `nodes` nodes and their clients. Prints the reason and returns `None`
     /// if that is not possible.
     pub(crate) fn between(nodes: usize, seed: u64) -> Option<Self> {
@@ -91,14 +91,14 @@ impl Wire {
     }
 
     /// Applies `rule` to the packets from one host to another.
-    pub(crate) fn set(&mut self, from: usize, to: usize, rule: Rule) {
-        let Rule { delay_ms, jitter_ms, loss_percent } = rule;
+    pub(crate) fn set(&mut self, from: usize, to: usize, rule: LinkRule) {
+        let LinkRule { delay_ms, jitter_ms, loss_percent } = rule;
         let (from, to) = (from + 1, to + 1);
         self.order(&format!("{from} {to} {delay_ms} {jitter_ms} {loss_percent}"));
     }
 
-    /// As [`Wire::set`], between all hosts, both ways.
-    pub(crate) fn set_all(&mut self, rule: Rule) {
+    /// As [`VirtualNet::set`], between all hosts, both ways.
+    pub(crate) fn set_all(&mut self, rule: LinkRule) {
         for from in 0..self.holders.len() {
             for to in (0..self.holders.len()).filter(|&to| to != from) {
                 self.set(from, to, rule);
@@ -160,7 +160,7 @@ impl Wire {
     }
 }
 
-impl Drop for Wire {
+impl Drop for VirtualNet {
     fn drop(&mut self) {
         // The process may have exited already. The namespaces disappear with it.
         drop(self.child.kill());

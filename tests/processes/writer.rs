@@ -13,7 +13,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-use crate::client::{Link, Outcome};
+use crate::client::{NodeClient, Outcome};
 use crate::cluster::Cluster;
 use crate::patience::{LONG, say, until};
 use crate::seed::Random;
@@ -51,7 +51,7 @@ impl Register {
 
 /// A client's record of its writes and their outcomes.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Ledger {
+pub(crate) struct WriteLog {
     once: Vec<(String, String, WriteOutcome)>,
     registers: Vec<(String, Register)>,
     /// The counter values that acknowledged increments have returned.
@@ -81,7 +81,7 @@ type Timeline = Arc<Mutex<Vec<Ack>>>;
 pub(crate) struct Load {
     stop: Arc<AtomicBool>,
     timeline: Timeline,
-    clients: Vec<JoinHandle<Ledger>>,
+    clients: Vec<JoinHandle<WriteLog>>,
     /// The simulator's clients, on keys of their own.
     sessions: Option<Sessions>,
 }
@@ -103,12 +103,12 @@ impl Load {
             let client = Client {
                 number,
                 random: Random::new(cluster.seed() ^ (number as u64 + 1).wrapping_mul(0x5bd1_e995)),
-                links: cluster.addrs().iter().map(|addr| Link::new(addr)).collect(),
-                ledger: Ledger {
+                links: cluster.addrs().iter().map(|addr| NodeClient::new(addr)).collect(),
+                ledger: WriteLog {
                     registers: (0..REGISTERS)
                         .map(|at| (format!("load:register:{number}:{at}"), Register::default()))
                         .collect(),
-                    ..Ledger::default()
+                    ..WriteLog::default()
                 },
                 timeline: Arc::clone(&timeline),
             };
@@ -181,9 +181,9 @@ impl Load {
 
     /// Stops the load, and returns the combined ledger of all clients.
     #[track_caller]
-    pub(crate) fn stop(mut self) -> Ledger {
+    pub(crate) fn stop(mut self) -> WriteLog {
         self.stop.store(true, Ordering::Relaxed);
-        let mut all = Ledger::default();
+        let mut all = WriteLog::default();
         for client in std::mem::take(&mut self.clients) {
             match client.join() {
                 Ok(ledger) => all.absorb(ledger),
@@ -203,13 +203,13 @@ impl Drop for Load {
 struct Client {
     number: usize,
     random: Random,
-    links: Vec<Link>,
-    ledger: Ledger,
+    links: Vec<NodeClient>,
+    ledger: WriteLog,
     timeline: Timeline,
 }
 
 impl Client {
-    fn run(mut self, stop: &AtomicBool) -> Ledger {
+    fn run(mut self, stop: &AtomicBool) -> WriteLog {
         let mut step = 0;
         while !stop.load(Ordering::Relaxed) {
             step += 1;
@@ -300,7 +300,7 @@ impl Client {
     }
 }
 
-impl Ledger {
+impl WriteLog {
     fn absorb(&mut self, other: Self) {
         self.once.extend(other.once);
         self.registers.extend(other.registers);

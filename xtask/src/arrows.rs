@@ -9,7 +9,7 @@ use crate::metadata::{self, Package, Scope};
 use crate::outcome::{Outcome, Verdict};
 
 /// A crate and the crates that it may import.
-struct Row {
+struct AllowedImports {
     name: &'static str,
     package: &'static str,
     imports: &'static [&'static str],
@@ -17,13 +17,17 @@ struct Row {
     tests_see_all: bool,
 }
 
-const fn row(name: &'static str, package: &'static str, imports: &'static [&'static str]) -> Row {
-    Row { name, package, imports, tests_see_all: false }
+const fn row(
+    name: &'static str,
+    package: &'static str,
+    imports: &'static [&'static str],
+) -> AllowedImports {
+    AllowedImports { name, package, imports, tests_see_all: false }
 }
 
 /// From the lowest crate up: a crate imports only those in rows above its own. `sim` may import
 /// all, and no crate imports `sim`.
-const CRATES: &[Row] = &[
+const CRATES: &[AllowedImports] = &[
     row("env", "quorate-env", &[]),
     row("engine", "quorate-engine", &[]),
     row("api", "quorate-api", &[]),
@@ -70,7 +74,7 @@ const CRATES: &[Row] = &[
     ),
     row(PUBLISHED, "quorate", &["embed", "app"]),
     // The process tests use the clients and checks of the simulator.
-    Row { tests_see_all: true, ..row("processes", "quorate-processes", &[]) },
+    AllowedImports { tests_see_all: true, ..row("processes", "quorate-processes", &[]) },
     row("workspace-hack", "quorate-workspace-hack", &[]),
     row("xtask", "xtask", &[]),
 ];
@@ -83,47 +87,50 @@ const TESTS_MAY_IMPORT: &str = "env";
 const PUBLISHED: &str = "quorate";
 
 /// An external dependency, and the only crates that may use it.
-struct Home {
+struct RestrictedDep {
     dependency: &'static str,
     crates: &'static [&'static str],
 }
 
-const HOMES: &[Home] = &[
-    Home { dependency: "raft", crates: &["consensus"] },
-    Home { dependency: "raft-proto", crates: &["consensus"] },
-    Home { dependency: "protobuf", crates: &["consensus"] },
-    Home { dependency: "lsm-tree", crates: &["engine"] },
-    Home { dependency: "quick_cache", crates: &["engine"] },
-    Home { dependency: "siphasher", crates: &["engine"] },
-    Home { dependency: "libm", crates: &["keyspace", "search"] },
-    Home { dependency: "multiversion", crates: &["search"] },
-    Home { dependency: "rust-stemmers", crates: &["search"] },
-    Home { dependency: "unicode-case-mapping", crates: &["search"] },
-    Home { dependency: "axum", crates: &["http"] },
-    Home { dependency: "hyper", crates: &["http", "backup"] },
-    Home { dependency: "hyper-util", crates: &["http", "backup"] },
-    Home { dependency: "tower", crates: &["http"] },
-    Home { dependency: "h2", crates: &["etcd"] },
-    Home { dependency: "prost", crates: &["etcd"] },
-    Home { dependency: "base64", crates: &["cluster", "http", "etcd", "backup", "client", "app"] },
-    Home { dependency: "clap", crates: &["app"] },
-    Home { dependency: "clap_complete", crates: &["app"] },
-    Home { dependency: "clap_mangen", crates: &["app"] },
-    Home { dependency: "anyhow", crates: &["app"] },
-    Home { dependency: "zstd", crates: &["node"] },
-    Home { dependency: "mlua", crates: &["script"] },
-    Home { dependency: "sha1_smol", crates: &["script"] },
-    Home { dependency: "ring", crates: &["tls"] },
-    Home { dependency: "rustls", crates: &["tls"] },
-    Home { dependency: "rustls-native-certs", crates: &["tls"] },
-    Home { dependency: "rustls-webpki", crates: &["tls"] },
-    Home { dependency: "age", crates: &["backup"] },
-    Home { dependency: "age-core", crates: &["backup"] },
-    Home { dependency: "rusty-s3", crates: &["backup"] },
-    Home { dependency: "md-5", crates: &["backup"] },
-    Home { dependency: "roxmltree", crates: &["backup"] },
-    Home { dependency: "jiff", crates: &["backup"] },
-    Home { dependency: "url", crates: &["backup"] },
+const HOMES: &[RestrictedDep] = &[
+    RestrictedDep { dependency: "raft", crates: &["consensus"] },
+    RestrictedDep { dependency: "raft-proto", crates: &["consensus"] },
+    RestrictedDep { dependency: "protobuf", crates: &["consensus"] },
+    RestrictedDep { dependency: "lsm-tree", crates: &["engine"] },
+    RestrictedDep { dependency: "quick_cache", crates: &["engine"] },
+    RestrictedDep { dependency: "siphasher", crates: &["engine"] },
+    RestrictedDep { dependency: "libm", crates: &["keyspace", "search"] },
+    RestrictedDep { dependency: "multiversion", crates: &["search"] },
+    RestrictedDep { dependency: "rust-stemmers", crates: &["search"] },
+    RestrictedDep { dependency: "unicode-case-mapping", crates: &["search"] },
+    RestrictedDep { dependency: "axum", crates: &["http"] },
+    RestrictedDep { dependency: "hyper", crates: &["http", "backup"] },
+    RestrictedDep { dependency: "hyper-util", crates: &["http", "backup"] },
+    RestrictedDep { dependency: "tower", crates: &["http"] },
+    RestrictedDep { dependency: "h2", crates: &["etcd"] },
+    RestrictedDep { dependency: "prost", crates: &["etcd"] },
+    RestrictedDep {
+        dependency: "base64",
+        crates: &["cluster", "http", "etcd", "backup", "client", "app"],
+    },
+    RestrictedDep { dependency: "clap", crates: &["app"] },
+    RestrictedDep { dependency: "clap_complete", crates: &["app"] },
+    RestrictedDep { dependency: "clap_mangen", crates: &["app"] },
+    RestrictedDep { dependency: "anyhow", crates: &["app"] },
+    RestrictedDep { dependency: "zstd", crates: &["node"] },
+    RestrictedDep { dependency: "mlua", crates: &["script"] },
+    RestrictedDep { dependency: "sha1_smol", crates: &["script"] },
+    RestrictedDep { dependency: "ring", crates: &["tls"] },
+    RestrictedDep { dependency: "rustls", crates: &["tls"] },
+    RestrictedDep { dependency: "rustls-native-certs", crates: &["tls"] },
+    RestrictedDep { dependency: "rustls-webpki", crates: &["tls"] },
+    RestrictedDep { dependency: "age", crates: &["backup"] },
+    RestrictedDep { dependency: "age-core", crates: &["backup"] },
+    RestrictedDep { dependency: "rusty-s3", crates: &["backup"] },
+    RestrictedDep { dependency: "md-5", crates: &["backup"] },
+    RestrictedDep { dependency: "roxmltree", crates: &["backup"] },
+    RestrictedDep { dependency: "jiff", crates: &["backup"] },
+    RestrictedDep { dependency: "url", crates: &["backup"] },
 ];
 
 pub(crate) fn run() -> Outcome {
@@ -158,7 +165,7 @@ fn check(packages: &[Package]) -> Vec<String> {
     complaints
 }
 
-fn check_row(row: &Row, package: &Package, complaints: &mut Vec<String>) {
+fn check_row(row: &AllowedImports, package: &Package, complaints: &mut Vec<String>) {
     for dependency in &package.dependencies {
         let section = match dependency.scope {
             Scope::Product => "[dependencies]",
@@ -190,7 +197,7 @@ fn check_row(row: &Row, package: &Package, complaints: &mut Vec<String>) {
     }
 }
 
-fn may_import(row: &Row, other: &Row, scope: Scope) -> bool {
+fn may_import(row: &AllowedImports, other: &AllowedImports, scope: Scope) -> bool {
     let in_tests = scope == Scope::Tests
         // A crate's tests may import the crate itself, and its examples may import the published
         // package.

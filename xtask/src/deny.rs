@@ -64,21 +64,21 @@ fn check(which: &str, db_path: &str) -> Outcome {
     line.run()
 }
 
-struct Root {
+struct AdvisoryDb {
     db_path: &'static str,
     origin: String,
 }
 
-fn database() -> Result<Option<Root>, Box<dyn Error>> {
+fn database() -> Result<Option<AdvisoryDb>, Box<dyn Error>> {
     if let Some(copy) = variables::get(COPY_VARIABLE)?.filter(|value| !value.is_empty()) {
         let copy = PathBuf::from(copy);
         lay_out(&copy, Path::new(COPIED))
             .map_err(|error| format!("{COPY_VARIABLE}={}: {error}", copy.display()))?;
-        return Ok(Some(Root { db_path: COPIED, origin: describe(&copy)? }));
+        return Ok(Some(AdvisoryDb { db_path: COPIED, origin: describe(&copy)? }));
     }
     let fetched = Path::new(FETCHED).join(DIRECTORY);
     if fetched.join("crates").is_dir() {
-        return Ok(Some(Root { db_path: FETCHED, origin: describe(&fetched)? }));
+        return Ok(Some(AdvisoryDb { db_path: FETCHED, origin: describe(&fetched)? }));
     }
     Ok(None)
 }

@@ -9,19 +9,22 @@ use std::io::ErrorKind;
 
 use crate::arrows;
 
-pub(crate) struct Part {
+pub(crate) struct Section {
     path: &'static str,
     marker: &'static str,
     content: fn() -> String,
 }
 
-pub(crate) const ARROWS: &Part =
-    &Part { path: "docs/internals/architecture.md", marker: "arrows", content: arrows::markdown };
+pub(crate) const ARROWS: &Section = &Section {
+    path: "docs/internals/architecture.md",
+    marker: "arrows",
+    content: arrows::markdown,
+};
 
-const PARTS: &[&Part] = &[ARROWS];
+const PARTS: &[&Section] = &[ARROWS];
 
 /// Returns a message if the generated part is missing or out of date.
-pub(crate) fn stale(part: &Part) -> Result<Option<String>, Box<dyn Error>> {
+pub(crate) fn stale(part: &Section) -> Result<Option<String>, Box<dyn Error>> {
     let Some(text) = read(part)? else {
         return Ok(Some(format!("{}: absent; it holds the part `{}`", part.path, part.marker)));
     };
@@ -50,14 +53,14 @@ pub(crate) fn write_all() -> Result<Vec<&'static str>, Box<dyn Error>> {
     Ok(changed)
 }
 
-fn missing_markers(part: &Part) -> String {
+fn missing_markers(part: &Section) -> String {
     format!(
         "{}: lacks the markers <!-- {} --> and <!-- /{} -->",
         part.path, part.marker, part.marker
     )
 }
 
-fn read(part: &Part) -> Result<Option<String>, Box<dyn Error>> {
+fn read(part: &Section) -> Result<Option<String>, Box<dyn Error>> {
     match fs::read_to_string(part.path) {
         Ok(text) => Ok(Some(text)),
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),

@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::PathBuf;
 
-use crate::fault::{Context, Fault};
+use crate::fault::{BenchError, Context};
 
 /// Where the control groups are mounted: version 1 of the memory controller, or version 2.
 const VERSION_1: &str = "/sys/fs/cgroup/memory";
@@ -11,12 +11,12 @@ const VERSION_2: &str = "/sys/fs/cgroup";
 
 /// A control group, which is removed when dropped. Its processes must have ended before.
 #[derive(Debug)]
-pub(super) struct Limit {
+pub(super) struct Cgroup {
     path: PathBuf,
 }
 
-impl Limit {
-    pub(super) fn new(name: &str, bytes: u64) -> Result<Self, Fault> {
+impl Cgroup {
+    pub(super) fn new(name: &str, bytes: u64) -> Result<Self, BenchError> {
         let version_1 = PathBuf::from(VERSION_1);
         let (root, file) = if version_1.join("memory.limit_in_bytes").exists() {
             (version_1.join(own_group()?), "memory.limit_in_bytes")
@@ -30,24 +30,24 @@ impl Limit {
         Ok(limit)
     }
 
-    pub(super) fn add(&self, pid: u32) -> Result<(), Fault> {
+    pub(super) fn add(&self, pid: u32) -> Result<(), BenchError> {
         self.write("cgroup.procs", u64::from(pid))
     }
 
-    fn write(&self, file: &str, value: u64) -> Result<(), Fault> {
+    fn write(&self, file: &str, value: u64) -> Result<(), BenchError> {
         let path = self.path.join(file);
         fs::write(&path, value.to_string()).context(format_args!("write {}", path.display()))
     }
 }
 
 /// Returns this process's version 1 cgroup, whose limits also apply to the groups below it.
-fn own_group() -> Result<String, Fault> {
+fn own_group() -> Result<String, BenchError> {
     let groups = fs::read_to_string("/proc/self/cgroup").context("read /proc/self/cgroup")?;
     let own = groups.lines().find_map(|line| line.split_once(":memory:/"));
     Ok(own.map_or("", |(_, path)| path).to_owned())
 }
 
-impl Drop for Limit {
+impl Drop for Cgroup {
     fn drop(&mut self) {
         if let Err(error) = fs::remove_dir(&self.path) {
             eprintln!("left behind: {} ({error})", self.path.display());

@@ -7,7 +7,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use super::options::Options;
-use crate::fault::{Context, Fault};
+use crate::fault::{BenchError, Context};
 
 pub(super) const CONNECTIONS: usize = 8;
 pub(super) const PIPELINE: u64 = 16;
@@ -24,20 +24,20 @@ pub(super) enum Keys {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Work {
+pub(super) enum Workload {
     Set,
     Get,
 }
 
 /// The results of a load: the times of batches of [`PIPELINE`] commands.
-pub(super) struct Seen {
+pub(super) struct BatchTimes {
     pub(super) operations: u64,
     pub(super) elapsed: Duration,
     /// The latency of each batch, in ascending order.
     pub(super) batches: Vec<Duration>,
 }
 
-impl Seen {
+impl BatchTimes {
     /// Returns the batch latency in milliseconds at the quantile `part`.
     pub(super) fn at(&self, part: f64) -> f64 {
         let last = self.batches.len().saturating_sub(1);
@@ -54,13 +54,13 @@ fn key(n: u64) -> String {
 /// A client that sends `count` commands.
 pub(super) fn client(
     port: u16,
-    work: Work,
+    work: Workload,
     mut next: impl FnMut() -> u64,
     count: u64,
     value: &[u8],
     pipeline: u64,
     stop: &AtomicBool,
-) -> Result<Vec<Duration>, Fault> {
+) -> Result<Vec<Duration>, BenchError> {
     let mut stream = TcpStream::connect(("127.0.0.1", port)).context("connect")?;
     stream.set_nodelay(true).context("set nodelay")?;
     stream.set_read_timeout(Some(Duration::from_secs(60))).context("set a timeout")?;
@@ -73,13 +73,13 @@ pub(super) fn client(
         for _ in 0..now {
             let key = key(next());
             match work {
-                Work::Set => {
+                Workload::Set => {
                     let head = format!("*3\r\n$3\r\nSET\r\n$20\r\n{key}\r\n${}\r\n", value.len());
                     text.extend_from_slice(head.as_bytes());
                     text.extend_from_slice(value);
                     text.extend_from_slice(b"\r\n");
                 }
-                Work::Get => {
+                Workload::Get => {
                     text.extend_from_slice(
                         format!("*2\r\n$3\r\nGET\r\n$20\r\n{key}\r\n").as_bytes(),
                     );
@@ -90,8 +90,8 @@ pub(super) fn client(
         stream.write_all(&text).context("send")?;
         let head = format!("${}\r\n", value.len());
         let answer_bytes = match work {
-            Work::Set => 5,
-            Work::Get => head.len() + value.len() + 2,
+            Workload::Set => 5,
+            Workload::Get => head.len() + value.len() + 2,
         };
         let expected = answer_bytes * usize::try_from(now).context("a batch")?;
         if answers.len() < expected {
@@ -104,12 +104,12 @@ pub(super) fn client(
             if !checked && have >= 5 {
                 checked = true;
                 let right = match work {
-                    Work::Set => answers.starts_with(b"+OK"),
-                    Work::Get => answers.starts_with(&head.as_bytes()[..5.min(head.len())]),
+                    Workload::Set => answers.starts_with(b"+OK"),
+                    Workload::Get => answers.starts_with(&head.as_bytes()[..5.min(head.len())]),
                 };
                 if !right || n == 0 {
                     let said = String::from_utf8_lossy(&answers[..have.min(200)]).into_owned();
-                    return Err(Fault::new(format!("a strange answer: {said}")));
+                    return Err(BenchError::new(format!("a strange answer: {said}")));
                 }
             }
         }
@@ -122,10 +122,10 @@ pub(super) fn client(
 pub(super) fn load(
     options: &Options,
     port: u16,
-    work: Work,
+    work: Workload,
     keys: Keys,
     count: u64,
-) -> Result<Seen, Fault> {
+) -> Result<BatchTimes, BenchError> {
     let value = options.value();
     let each = count / CONNECTIONS as u64;
     let (value, begun, all) = (&value, Instant::now(), options.keys);
@@ -136,7 +136,8 @@ pub(super) fn load(
                 scope.spawn(move || {
                     // Reads and writes use different random numbers. Otherwise a key would be
                     // written right after it was read.
-                    let mut random = client_number * 7919 + if work == Work::Get { 1 } else { 2 };
+                    let mut random =
+                        client_number * 7919 + if work == Workload::Get { 1 } else { 2 };
                     let mut nth = client_number;
                     let next = move || {
                         random = random.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(99);
@@ -153,12 +154,12 @@ pub(super) fn load(
             .collect();
         clients
             .into_iter()
-            .map(|client| client.join().map_err(|_| Fault::new("a client panicked"))?)
+            .map(|client| client.join().map_err(|_| BenchError::new("a client panicked"))?)
             .collect::<Result<Vec<_>, _>>()
     })?;
     let mut batches: Vec<_> = batches.into_iter().flatten().collect();
     batches.sort();
-    Ok(Seen { operations: each * CONNECTIONS as u64, elapsed: begun.elapsed(), batches })
+    Ok(BatchTimes { operations: each * CONNECTIONS as u64, elapsed: begun.elapsed(), batches })
 }
 
 pub(super) fn random_after(random: u64) -> u64 {

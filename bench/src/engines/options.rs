@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use super::load::{CONNECTIONS, HOT_KEYS};
-use crate::fault::{Context, Fault};
+use crate::fault::{BenchError, Context};
 
 pub(super) const HELP: &str = "\
 Measures quorate's engines one after the other, each in processes of its own.
@@ -57,14 +57,17 @@ impl Default for Options {
 
 impl Options {
     /// Returns `None` if only the help was requested.
-    pub(super) fn parse(mut args: impl Iterator<Item = String>) -> Result<Option<Self>, Fault> {
+    pub(super) fn parse(
+        mut args: impl Iterator<Item = String>,
+    ) -> Result<Option<Self>, BenchError> {
         let mut options = Self::default();
         while let Some(arg) = args.next() {
             if arg == "--help" {
                 return Ok(None);
             }
-            let value =
-                args.next().ok_or_else(|| Fault::new(format!("{arg} needs a value\n{HELP}")))?;
+            let value = args
+                .next()
+                .ok_or_else(|| BenchError::new(format!("{arg} needs a value\n{HELP}")))?;
             let number = || value.parse::<u64>().context(format_args!("{arg} {value}"));
             let words = || value.split(',').map(str::to_owned).collect();
             match arg.as_str() {
@@ -85,7 +88,7 @@ impl Options {
                         std::fs::canonicalize(&value).context(format_args!("--quorate {value}"))?;
                 }
                 "--dir" => options.dir = Some(value.into()),
-                _ => return Err(Fault::new(format!("unknown argument {arg}\n{HELP}"))),
+                _ => return Err(BenchError::new(format!("unknown argument {arg}\n{HELP}"))),
             }
         }
         // Later phases read any key, so round up to make the keys divide evenly among the parts and

@@ -7,12 +7,12 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use super::Fleet;
-use super::limit::Limit;
-use super::load::{HOT_KEYS, Keys, Seen, Work, client, load, random_after};
+use super::Cluster;
+use super::limit::Cgroup;
+use super::load::{BatchTimes, HOT_KEYS, Keys, Workload, client, load, random_after};
 use super::options::Options;
 use crate::child::free_ports;
-use crate::fault::{Context, Fault};
+use crate::fault::{BenchError, Context};
 use crate::fleet::quorate;
 use crate::http;
 use crate::json;
@@ -31,8 +31,8 @@ fn beside<T>(
     options: &Options,
     port: u16,
     name: &str,
-    work: impl FnOnce() -> Result<T, Fault>,
-) -> Result<T, Fault> {
+    work: impl FnOnce() -> Result<T, BenchError>,
+) -> Result<T, BenchError> {
     let (stop, value) = (&AtomicBool::new(false), &options.value());
     let (result, reads, writes) = thread::scope(|scope| {
         let paced = |work, mut random: u64| {
@@ -45,17 +45,17 @@ fn beside<T>(
                 client(port, work, next, u64::MAX, value, 1, stop)
             })
         };
-        let (reads, writes) = (paced(Work::Get, 3), paced(Work::Set, 4));
+        let (reads, writes) = (paced(Workload::Get, 3), paced(Workload::Set, 4));
         let result = work();
         stop.store(true, Ordering::Relaxed);
         (result, reads.join(), writes.join())
     });
     let result = result?;
     for (what, batches) in [("GET", reads), ("SET", writes)] {
-        let mut batches = batches.map_err(|_| Fault::new("a client panicked"))??;
+        let mut batches = batches.map_err(|_| BenchError::new("a client panicked"))??;
         batches.sort();
         let count = batches.len() as u64;
-        let seen = Seen { operations: count, elapsed: Duration::ZERO, batches };
+        let seen = BatchTimes { operations: count, elapsed: Duration::ZERO, batches };
         println!(
             "    hot {what} {name}: p50 {:.3} p99 {:.3} p99.9 {:.3} max {:.3} ms ({count})",
             seen.at(0.5),
@@ -67,7 +67,7 @@ fn beside<T>(
     Ok(result)
 }
 
-pub(super) fn measure(options: &Options, fleet: &mut Fleet) -> Result<(), Fault> {
+pub(super) fn measure(options: &Options, fleet: &mut Cluster) -> Result<(), BenchError> {
     beside(options, fleet.port(), "alone", || {
         thread::sleep(ALONE);
         Ok(())
@@ -85,7 +85,7 @@ pub(super) fn measure(options: &Options, fleet: &mut Fleet) -> Result<(), Fault>
 }
 
 /// Reads a whole backup; returns its time and its size.
-fn back_up(port: u16) -> Result<(f64, u64), Fault> {
+fn back_up(port: u16) -> Result<(f64, u64), BenchError> {
     let begun = Instant::now();
     let mut stream = TcpStream::connect(("127.0.0.1", port)).context("connect")?;
     stream.set_read_timeout(Some(WITHIN)).context("set a timeout")?;
@@ -102,7 +102,7 @@ fn back_up(port: u16) -> Result<(f64, u64), Fault> {
         bytes += n as u64;
     }
     if !right {
-        return Err(Fault::new("the backup was refused"));
+        return Err(BenchError::new("the backup was refused"));
     }
     Ok((begun.elapsed().as_secs_f64(), bytes))
 }
@@ -115,17 +115,17 @@ fn node_number(port: u16, section: &str, name: &str) -> Option<u64> {
 
 /// Stops a follower until the other nodes have truncated log entries that it needs, so that it must
 /// catch up from a snapshot.
-fn help_a_follower(options: &Options, fleet: &mut Fleet) -> Result<(), Fault> {
+fn help_a_follower(options: &Options, fleet: &mut Cluster) -> Result<(), BenchError> {
     let away = (fleet.leader + 1) % fleet.nodes.len();
     let port = fleet.nodes[away].port;
-    let have = node_number(port, "log", "last").ok_or_else(|| Fault::new("no log"))?;
+    let have = node_number(port, "log", "last").ok_or_else(|| BenchError::new("no log"))?;
     fleet.stop(away);
     let begun = Instant::now();
     while node_number(fleet.port(), "log", "first").is_none_or(|first| first <= have + 1) {
         if begun.elapsed() > WITHIN {
-            return Err(Fault::new("the log is not cut"));
+            return Err(BenchError::new("the log is not cut"));
         }
-        load(options, fleet.port(), Work::Set, Keys::Uniform, 50_000)?;
+        load(options, fleet.port(), Workload::Set, Keys::Uniform, 50_000)?;
     }
     fleet.rest()?;
     let leader_port = fleet.port();
@@ -135,7 +135,7 @@ fn help_a_follower(options: &Options, fleet: &mut Fleet) -> Result<(), Fault> {
         let begun = Instant::now();
         while node_number(port, "snapshot", "installed").is_none_or(|count| count == 0) {
             if begun.elapsed() > WITHIN {
-                return Err(Fault::new("no snapshot was installed"));
+                return Err(BenchError::new("no snapshot was installed"));
             }
             thread::sleep(Duration::from_millis(20));
         }
@@ -156,13 +156,13 @@ fn help_a_follower(options: &Options, fleet: &mut Fleet) -> Result<(), Fault> {
 
 /// Measures a new member joining while clients read and write. The member is a learner, so it can
 /// be stopped afterwards.
-pub(super) fn join(options: &Options, fleet: &Fleet) -> Result<(), Fault> {
+pub(super) fn join(options: &Options, fleet: &Cluster) -> Result<(), BenchError> {
     let ([port], leader, home) = (free_ports()?, fleet.port(), fleet.dir.join("new"));
     std::fs::create_dir(&home).context("create a data directory")?;
     let mut flags = fleet.flags.clone();
     flags.extend(["--learner".to_owned(), format!("--join=127.0.0.1:{leader}")]);
     let limit = options.memory_bytes.filter(|_| !fleet.limits.is_empty());
-    let limit = limit.map(|bytes| Limit::new("new", bytes)).transpose()?;
+    let limit = limit.map(|bytes| Cgroup::new("new", bytes)).transpose()?;
     let before = fleet.cpu()?;
     let mut new = quorate::start_one(&options.quorate, "new", &home, port, &flags)?;
     let pid = new.server.pid();
@@ -176,7 +176,7 @@ pub(super) fn join(options: &Options, fleet: &Fleet) -> Result<(), Fault> {
                 return Ok(begun.elapsed().as_secs_f64());
             }
             if begun.elapsed() > JOINED_WITHIN || !new.server.is_running() {
-                return Err(Fault::new("the new member has not caught up"));
+                return Err(BenchError::new("the new member has not caught up"));
             }
         }
     })?;
@@ -193,7 +193,7 @@ pub(super) fn join(options: &Options, fleet: &Fleet) -> Result<(), Fault> {
         random = random_after(random);
         (random >> 20) % all
     };
-    client(port, Work::Get, any, 1000, &options.value(), 1, &AtomicBool::new(false))?;
+    client(port, Workload::Get, any, 1000, &options.value(), 1, &AtomicBool::new(false))?;
     new.server.stop();
     std::fs::remove_dir_all(&home).context("remove the data")
 }

@@ -7,7 +7,7 @@ use base64::prelude::{BASE64_STANDARD, Engine as _};
 
 use super::{Node, wait_until};
 use crate::child::{Server, free_ports};
-use crate::fault::{Context, Fault};
+use crate::fault::{BenchError, Context};
 use crate::http;
 use crate::json;
 use crate::resp::{VALUE_BYTES, key};
@@ -17,7 +17,7 @@ const TXN_OPERATIONS_MAX: u16 = 128;
 /// etcd's storage quota. Old revisions would soon fill the default of 2 GB.
 const QUOTA_BYTES: &str = "8589934592";
 
-pub(crate) fn start(dir: &Path, count: usize) -> Result<Vec<Node>, Fault> {
+pub(crate) fn start(dir: &Path, count: usize) -> Result<Vec<Node>, BenchError> {
     let clients: [u16; 3] = free_ports()?;
     let peers: [u16; 3] = free_ports()?;
     let url = |port: u16| format!("http://127.0.0.1:{port}");
@@ -63,7 +63,7 @@ pub(crate) fn is_leader(port: u16) -> bool {
 }
 
 /// Writes the initial keys, as `resp::fill` does for other servers.
-pub(super) fn fill(port: u16, keys: u64) -> Result<(), Fault> {
+pub(super) fn fill(port: u16, keys: u64) -> Result<(), BenchError> {
     let value = BASE64_STANDARD.encode([b'x'; VALUE_BYTES]);
     for first in (0..keys).step_by(TXN_OPERATIONS_MAX.into()) {
         let mut body = "{\"success\":[".to_owned();
@@ -76,7 +76,7 @@ pub(super) fn fill(port: u16, keys: u64) -> Result<(), Fault> {
         body.push_str("]}");
         let (status, answer) = http::post(port, "/v3/kv/txn", &body).context("fill etcd")?;
         if status != 200 {
-            return Err(Fault::new(format!("fill etcd: status {status}: {answer}")));
+            return Err(BenchError::new(format!("fill etcd: status {status}: {answer}")));
         }
     }
     Ok(())

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use super::{Node, relay, wait_until};
 use crate::child::{Server, free_ports};
-use crate::fault::{Context, Fault};
+use crate::fault::{BenchError, Context};
 use crate::http;
 use crate::json;
 use crate::tools::Tools;
@@ -15,20 +15,24 @@ pub(super) fn start(
     dir: &Path,
     count: usize,
     flags: &[&str],
-) -> Result<Vec<Node>, Fault> {
+) -> Result<Vec<Node>, BenchError> {
     let mut all = shared_flags(tools, dir)?;
     all.extend(flags.iter().map(|&flag| flag.to_owned()));
     start_with(&tools.quorate, dir, count, &all)
 }
 
 /// Starts nodes with the binary of `--before`.
-pub(super) fn start_before(tools: &Tools, dir: &Path, count: usize) -> Result<Vec<Node>, Fault> {
-    let before = tools.before.as_ref().ok_or_else(|| Fault::new("no --before"))?;
+pub(super) fn start_before(
+    tools: &Tools,
+    dir: &Path,
+    count: usize,
+) -> Result<Vec<Node>, BenchError> {
+    let before = tools.before.as_ref().ok_or_else(|| BenchError::new("no --before"))?;
     start_with(before, dir, count, &shared_flags(tools, dir)?)
 }
 
 /// The flags that all Quorate contenders use.
-fn shared_flags(tools: &Tools, dir: &Path) -> Result<Vec<String>, Fault> {
+fn shared_flags(tools: &Tools, dir: &Path) -> Result<Vec<String>, BenchError> {
     if tools.secret { secret_flags(dir) } else { Ok(Vec::new()) }
 }
 
@@ -37,12 +41,12 @@ pub(super) fn start_with_secret(
     tools: &Tools,
     dir: &Path,
     count: usize,
-) -> Result<Vec<Node>, Fault> {
+) -> Result<Vec<Node>, BenchError> {
     start_with(&tools.quorate, dir, count, &secret_flags(dir)?)
 }
 
 /// Writes a cluster secret to `dir`, and returns the flags that select it.
-fn secret_flags(dir: &Path) -> Result<Vec<String>, Fault> {
+fn secret_flags(dir: &Path) -> Result<Vec<String>, BenchError> {
     let secret = dir.join("secret");
     std::fs::write(&secret, "it protects nothing but numbers").context("write a secret")?;
     Ok(vec!["--cluster-secret-file".to_owned(), secret.display().to_string()])
@@ -53,13 +57,21 @@ pub(crate) const CA: &str =
     concat!(env!("CARGO_MANIFEST_DIR"), "/../crates/tls/tests/data/authority.pem");
 
 /// Starts nodes that also accept TLS clients.
-pub(super) fn start_with_tls(tools: &Tools, dir: &Path, count: usize) -> Result<Vec<Node>, Fault> {
+pub(super) fn start_with_tls(
+    tools: &Tools,
+    dir: &Path,
+    count: usize,
+) -> Result<Vec<Node>, BenchError> {
     let [cert, key] = ["server.pem", "server.key"].map(|name| CA.replace("authority.pem", name));
     start(tools, dir, count, &["--tls", "allow", "--tls-cert", &cert, "--tls-key", &key])
 }
 
 /// Starts nodes whose messages to each other are delayed.
-pub(super) fn start_apart(tools: &Tools, dir: &Path, count: usize) -> Result<Vec<Node>, Fault> {
+pub(super) fn start_apart(
+    tools: &Tools,
+    dir: &Path,
+    count: usize,
+) -> Result<Vec<Node>, BenchError> {
     let shared = shared_flags(tools, dir)?;
     start_each(&tools.quorate, dir, count, |port| {
         let mut all = shared.clone();
@@ -74,7 +86,7 @@ pub(crate) fn start_with(
     dir: &Path,
     count: usize,
     flags: &[String],
-) -> Result<Vec<Node>, Fault> {
+) -> Result<Vec<Node>, BenchError> {
     start_each(quorate, dir, count, |_| Ok(flags.to_vec()))
 }
 
@@ -83,8 +95,8 @@ fn start_each(
     quorate: &Path,
     dir: &Path,
     count: usize,
-    flags: impl Fn(u16) -> Result<Vec<String>, Fault>,
-) -> Result<Vec<Node>, Fault> {
+    flags: impl Fn(u16) -> Result<Vec<String>, BenchError>,
+) -> Result<Vec<Node>, BenchError> {
     let ports: [u16; 3] = free_ports()?;
     let mut nodes: Vec<Node> = Vec::new();
     for (number, &port) in ports.iter().enumerate().take(count) {
@@ -115,7 +127,7 @@ pub(crate) fn start_one(
     home: &Path,
     port: u16,
     flags: &[String],
-) -> Result<Node, Fault> {
+) -> Result<Node, BenchError> {
     let mut command = vec![quorate.display().to_string(), "serve".to_owned()];
     command.extend(["--id".to_owned(), id.to_owned()]);
     command.extend(["--listen".to_owned(), format!("127.0.0.1:{port}")]);

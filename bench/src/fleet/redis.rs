@@ -4,7 +4,7 @@ use std::path::Path;
 
 use super::{Node, wait_until};
 use crate::child::{Server, free_ports};
-use crate::fault::{Context, Fault};
+use crate::fault::{BenchError, Context};
 use crate::resp::Connection;
 
 pub(super) const NO_PERSISTENCE: &str = "--appendonly no";
@@ -19,7 +19,7 @@ pub(super) fn start(
     dir: &Path,
     count: usize,
     persistence: &str,
-) -> Result<Vec<Node>, Fault> {
+) -> Result<Vec<Node>, BenchError> {
     let ports: [u16; 3] = free_ports()?;
     let mut nodes = Vec::new();
     for &port in ports.iter().take(count) {
@@ -37,7 +37,12 @@ pub(super) fn start(
     Ok(nodes)
 }
 
-pub(super) fn start_one(program: &str, dir: &Path, port: u16, flags: &str) -> Result<Node, Fault> {
+pub(super) fn start_one(
+    program: &str,
+    dir: &Path,
+    port: u16,
+    flags: &str,
+) -> Result<Node, BenchError> {
     let home = dir.join(port.to_string());
     std::fs::create_dir(&home).context("create a data directory")?;
     let flags = format!("--bind 127.0.0.1 --port {port} --repl-diskless-sync-delay 0 {flags}");
@@ -48,6 +53,6 @@ pub(super) fn start_one(program: &str, dir: &Path, port: u16, flags: &str) -> Re
     Ok(node)
 }
 
-pub(super) fn ask(port: u16, commands: &[&str]) -> Result<String, Fault> {
+pub(super) fn ask(port: u16, commands: &[&str]) -> Result<String, BenchError> {
     Connection::open(port)?.ask(&Vec::from_iter(commands.iter().map(|&it| it.to_owned())))
 }

@@ -7,7 +7,7 @@ use std::sync::mpsc;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use crate::fault::{Context, Fault};
+use crate::fault::{BenchError, Context};
 
 /// The delay in each direction.
 const DELAY: Duration = Duration::from_millis(1);
@@ -15,7 +15,7 @@ const DELAY: Duration = Duration::from_millis(1);
 const PIECES_MAX: usize = 1024;
 
 /// Starts a relay to `port`, and returns the relay's port. The relay runs until this process exits.
-pub(super) fn start(port: u16) -> Result<u16, Fault> {
+pub(super) fn start(port: u16) -> Result<u16, BenchError> {
     let listener = TcpListener::bind("127.0.0.1:0").context("bind a relay")?;
     let own = listener.local_addr().context("read a relay's port")?.port();
     thread::spawn(move || {

@@ -6,7 +6,7 @@ use std::path::Path;
 use super::redis::{self, APPENDFSYNC_ALWAYS, ask};
 use super::{Node, wait_until};
 use crate::child::free_ports;
-use crate::fault::Fault;
+use crate::fault::BenchError;
 use crate::resp;
 use crate::resp_load::connection::{Connection, Credentials};
 use crate::resp_load::{self, Partition, Request};
@@ -20,7 +20,7 @@ pub(crate) struct ValkeyCluster {
     pub(crate) partitions: Vec<Partition>,
 }
 
-pub(crate) fn start(dir: &Path, primaries: usize, keys: u64) -> Result<ValkeyCluster, Fault> {
+pub(crate) fn start(dir: &Path, primaries: usize, keys: u64) -> Result<ValkeyCluster, BenchError> {
     let mut nodes: Vec<Node> = Vec::new();
     let mut meetings = Vec::new();
     for number in 0..primaries * COPIES {
@@ -51,7 +51,7 @@ pub(crate) fn start(dir: &Path, primaries: usize, keys: u64) -> Result<ValkeyClu
     Ok(ValkeyCluster { nodes, partitions })
 }
 
-async fn fill(port: u16, keys: u64) -> Result<Vec<Partition>, Fault> {
+async fn fill(port: u16, keys: u64) -> Result<Vec<Partition>, BenchError> {
     let (credentials, keys) = (Credentials::default(), Vec::from_iter((0..keys).map(resp::key)));
     let mut primary = Connection::open((Ipv4Addr::LOCALHOST, port).into(), &credentials).await?;
     let partitions = resp_load::locate(&mut primary, &keys).await?;

@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 
-use crate::fault::Fault;
+use crate::fault::BenchError;
 use crate::resp_load::connection::{Connection, Credentials};
 use crate::resp_load::{self, Partition, Request};
 
@@ -16,7 +16,7 @@ pub(super) struct Cluster {
 
 impl Cluster {
     /// Fails if a node is unreachable, or could evict the user's keys to make room for ours.
-    pub(super) async fn check(&self) -> Result<(), Fault> {
+    pub(super) async fn check(&self) -> Result<(), BenchError> {
         for &address in &self.nodes {
             let mut connection = Connection::open(address, &self.credentials).await?;
             let info = connection.call(&["INFO", "memory"]).await?.concat();
@@ -24,7 +24,7 @@ impl Cluster {
                 .lines()
                 .any(|line| matches!(line, "maxmemory:0" | "maxmemory_policy:noeviction"))
             {
-                return Err(Fault::new(format!(
+                return Err(BenchError::new(format!(
                     "{address} could evict existing keys: set its eviction policy to noeviction"
                 )));
             }
@@ -33,11 +33,11 @@ impl Cluster {
     }
 
     /// Groups `keys` by their current primary. Only nodes that the user has listed are accepted.
-    pub(super) async fn locate(&self, keys: &[String]) -> Result<Vec<Partition>, Fault> {
+    pub(super) async fn locate(&self, keys: &[String]) -> Result<Vec<Partition>, BenchError> {
         let partitions = resp_load::locate(&mut self.primary().await?, keys).await?;
         for Partition { address, .. } in &partitions {
             if !self.nodes.contains(address) {
-                return Err(Fault::new(format!(
+                return Err(BenchError::new(format!(
                     "keys are redirected to {address}: add that node to --cluster"
                 )));
             }
@@ -49,11 +49,11 @@ impl Cluster {
         &self,
         request: &Request,
         keys: &[String],
-    ) -> Result<(), Fault> {
+    ) -> Result<(), BenchError> {
         request.send_to_all(&self.locate(keys).await?, &self.credentials).await
     }
 
-    async fn primary(&self) -> Result<Connection, Fault> {
+    async fn primary(&self) -> Result<Connection, BenchError> {
         let mut reasons = Vec::new();
         for &address in &self.nodes {
             match self.open_primary(address).await {
@@ -61,17 +61,17 @@ impl Cluster {
                 Err(fault) => reasons.push(fault.to_string()),
             }
         }
-        Err(Fault::new(format!(
+        Err(BenchError::new(format!(
             "found no leader or primary ({}): list all nodes in --cluster",
             reasons.join("; ")
         )))
     }
 
-    async fn open_primary(&self, address: SocketAddr) -> Result<Connection, Fault> {
+    async fn open_primary(&self, address: SocketAddr) -> Result<Connection, BenchError> {
         let mut connection = Connection::open(address, &self.credentials).await?;
         let info = connection.call(&["INFO"]).await?.concat();
         if !is_primary(&info) {
-            return Err(Fault::new(format!("{address} is a replica")));
+            return Err(BenchError::new(format!("{address} is a replica")));
         }
         Ok(connection)
     }

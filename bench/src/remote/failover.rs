@@ -12,7 +12,7 @@ use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
 use super::cluster::Cluster;
-use crate::fault::{Context, Fault};
+use crate::fault::{BenchError, Context};
 use crate::resp_load::connection::{Connection, Credentials};
 use crate::resp_load::{self, Request};
 
@@ -51,7 +51,7 @@ pub(super) async fn measure(
     kill: &str,
     keys: &[String],
     limit: Duration,
-) -> Result<(SocketAddr, Duration), Fault> {
+) -> Result<(SocketAddr, Duration), BenchError> {
     // If a node is already down, killing another node could cost the majority.
     cluster.check().await.context("no node was killed")?;
     let partition = cluster.locate(keys).await?.remove(0);
@@ -78,7 +78,7 @@ pub(super) async fn measure(
 }
 
 impl Observer {
-    async fn run(mut self, kill: &str) -> Result<Duration, Fault> {
+    async fn run(mut self, kill: &str) -> Result<Duration, BenchError> {
         self.await_writes("no node was killed, because writes did not succeed").await?;
         self.keys.iter_mut().for_each(|key| key.longest_gap = Duration::ZERO);
         self.is_victim_down = false;
@@ -102,12 +102,12 @@ impl Observer {
         Ok(self.keys.iter().map(|key| key.longest_gap).max().unwrap_or_default())
     }
 
-    async fn await_exit(&mut self, child: &mut Child) -> Result<(), Fault> {
+    async fn await_exit(&mut self, child: &mut Child) -> Result<(), BenchError> {
         loop {
             match child.try_wait().context("wait for the --kill command")? {
                 Some(status) if status.success() => return Ok(()),
                 Some(status) => {
-                    return Err(Fault::new(format!("the --kill command failed: {status}")));
+                    return Err(BenchError::new(format!("the --kill command failed: {status}")));
                 }
                 None => self.poll("the --kill command did not exit").await?,
             }
@@ -115,7 +115,7 @@ impl Observer {
     }
 
     /// Waits until every key has an acknowledged write that was sent after this call began.
-    async fn await_writes(&mut self, failure: &str) -> Result<(), Fault> {
+    async fn await_writes(&mut self, failure: &str) -> Result<(), BenchError> {
         let start = Instant::now();
         while self.keys.iter().any(|key| key.last_sent <= start) {
             self.poll(failure).await?;
@@ -124,9 +124,9 @@ impl Observer {
     }
 
     /// Records the events of one interval, or returns `failure` after the deadline.
-    async fn poll(&mut self, failure: &str) -> Result<(), Fault> {
+    async fn poll(&mut self, failure: &str) -> Result<(), BenchError> {
         if Instant::now() > self.deadline {
-            return Err(Fault::new(format!("{failure} within --failover-seconds")));
+            return Err(BenchError::new(format!("{failure} within --failover-seconds")));
         }
         sleep(INTERVAL).await;
         for event in self.events.try_iter() {
@@ -171,7 +171,7 @@ impl Writer {
     }
 
     /// Returns whether the node acknowledged the write. A failure or timeout drops the connection.
-    async fn write(&mut self) -> Result<bool, Fault> {
+    async fn write(&mut self) -> Result<bool, BenchError> {
         let mut connection = match self.connection.take() {
             Some(connection) => connection,
             None => Connection::open(self.address, &self.credentials).await?,

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::cluster::Cluster;
-use crate::fault::{Context, Fault};
+use crate::fault::{BenchError, Context};
 use crate::resp_load::{self, connection::Credentials};
 
 pub(super) const HELP: &str = "\
@@ -39,7 +39,9 @@ pub(super) struct Options {
 
 impl Options {
     /// Returns `None` if only the help was requested.
-    pub(super) fn parse(mut args: impl Iterator<Item = String>) -> Result<Option<Self>, Fault> {
+    pub(super) fn parse(
+        mut args: impl Iterator<Item = String>,
+    ) -> Result<Option<Self>, BenchError> {
         let mut options = Self {
             clusters: Vec::new(),
             connections: 50,
@@ -53,28 +55,29 @@ impl Options {
             if flag == "--help" {
                 return Ok(None);
             }
-            let value =
-                args.next().ok_or_else(|| Fault::new(format!("{flag} needs a value\n{HELP}")))?;
+            let value = args
+                .next()
+                .ok_or_else(|| BenchError::new(format!("{flag} needs a value\n{HELP}")))?;
             options.set(&flag, value).context(flag)?;
         }
         if options.clusters.is_empty() {
-            return Err(Fault::new(format!("specify at least one --cluster\n{HELP}")));
+            return Err(BenchError::new(format!("specify at least one --cluster\n{HELP}")));
         }
         for Cluster { name, credentials, .. } in &options.clusters {
             if credentials.user.is_some() && credentials.password.is_none() {
-                return Err(Fault::new(format!("{name}: --user requires --password-file")));
+                return Err(BenchError::new(format!("{name}: --user requires --password-file")));
             }
         }
         Ok(Some(options))
     }
 
-    fn set(&mut self, flag: &str, value: String) -> Result<(), Fault> {
+    fn set(&mut self, flag: &str, value: String) -> Result<(), BenchError> {
         let number = |max: u32| match value.parse() {
             Ok(number) if (1..=max).contains(&number) => Ok(number),
-            _ => Err(Fault::new(format!("{value:?} is not a number from 1 to {max}"))),
+            _ => Err(BenchError::new(format!("{value:?} is not a number from 1 to {max}"))),
         };
         let last = self.clusters.last_mut();
-        let last = last.ok_or_else(|| Fault::new("put this flag after its --cluster"));
+        let last = last.ok_or_else(|| BenchError::new("put this flag after its --cluster"));
         match flag {
             "--cluster" => self.clusters.push(cluster(&value)?),
             "--password-file" => {
@@ -92,15 +95,15 @@ impl Options {
             "--failover-seconds" => {
                 self.failover_timeout = Duration::from_secs(number(3_600)?.into())
             }
-            _ => return Err(Fault::new(format!("unknown argument\n{HELP}"))),
+            _ => return Err(BenchError::new(format!("unknown argument\n{HELP}"))),
         }
         Ok(())
     }
 }
 
-fn cluster(value: &str) -> Result<Cluster, Fault> {
+fn cluster(value: &str) -> Result<Cluster, BenchError> {
     let Some((name, addresses)) = value.split_once('=') else {
-        return Err(Fault::new(format!("{value:?} has no name: write NAME=HOST:PORT,...")));
+        return Err(BenchError::new(format!("{value:?} has no name: write NAME=HOST:PORT,...")));
     };
     Ok(Cluster {
         name: name.escape_debug().to_string(),

@@ -8,7 +8,7 @@ use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-use crate::fault::{Context, Fault};
+use crate::fault::{BenchError, Context};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 const REPLY_TIMEOUT: Duration = Duration::from_secs(30);
@@ -36,7 +36,7 @@ impl Connection {
     pub(crate) async fn open(
         address: SocketAddr,
         credentials: &Credentials,
-    ) -> Result<Self, Fault> {
+    ) -> Result<Self, BenchError> {
         let tried = format!("connect to {address}");
         let stream = timeout(CONNECT_TIMEOUT, TcpStream::connect(address)).await;
         let stream = stream.context(&tried)?.context(&tried)?;
@@ -51,13 +51,13 @@ impl Connection {
     }
 
     /// Sends one command, and treats an error reply as a failure.
-    pub(crate) async fn call(&mut self, words: &[&str]) -> Result<Vec<String>, Fault> {
+    pub(crate) async fn call(&mut self, words: &[&str]) -> Result<Vec<String>, BenchError> {
         self.queue(words)?;
         let reply = self.exchange().await?.remove(0);
         reply.context(format_args!("{} on {}", words[0], self.address))
     }
 
-    pub(crate) fn queue(&mut self, words: &[&str]) -> Result<(), Fault> {
+    pub(crate) fn queue(&mut self, words: &[&str]) -> Result<(), BenchError> {
         write!(self.pipeline, "*{}\r\n", words.len()).context("encode a command")?;
         for word in words {
             write!(self.pipeline, "${}\r\n{word}\r\n", word.len()).context("encode a command")?;
@@ -67,7 +67,7 @@ impl Connection {
     }
 
     /// Sends the queued commands and reads their replies. A failure makes the connection unusable.
-    pub(crate) async fn exchange(&mut self) -> Result<Vec<Reply>, Fault> {
+    pub(crate) async fn exchange(&mut self) -> Result<Vec<Reply>, BenchError> {
         let replies = timeout(REPLY_TIMEOUT, async {
             self.stream.write_all(&self.pipeline).await.context("send commands")?;
             self.pipeline.clear();
@@ -80,14 +80,14 @@ impl Connection {
         replies.await.context("wait for a reply").flatten().context(self.address)
     }
 
-    async fn reply(&mut self) -> Result<Reply, Fault> {
+    async fn reply(&mut self) -> Result<Reply, BenchError> {
         let (mut values, mut line) = (Vec::new(), String::new());
         let mut unread = 1;
         for _ in 0..LENGTH_MAX {
             line.clear();
             let mut limited = (&mut self.stream).take(LENGTH_MAX as u64);
             if limited.read_line(&mut line).await.context("read a reply")? == 0 {
-                return Err(Fault::new("the server closed the connection"));
+                return Err(BenchError::new("the server closed the connection"));
             }
             match line.trim_end().split_at_checked(1).unwrap_or_default() {
                 ("-", message) => return Ok(Err(message.replace(char::is_control, " "))),
@@ -100,20 +100,24 @@ impl Connection {
                     bytes.truncate(bytes.len() - 2);
                     values.push(String::from_utf8(bytes).context("read a reply")?);
                 }
-                _ => return Err(Fault::new("the reply is not RESP: use a Redis port without TLS")),
+                _ => {
+                    return Err(BenchError::new(
+                        "the reply is not RESP: use a Redis port without TLS",
+                    ));
+                }
             }
             unread -= 1;
             if unread == 0 {
                 return Ok(Ok(values));
             }
         }
-        Err(Fault::new("a reply has too many elements"))
+        Err(BenchError::new("a reply has too many elements"))
     }
 }
 
-fn length(text: &str) -> Result<usize, Fault> {
+fn length(text: &str) -> Result<usize, BenchError> {
     match text.parse() {
         Ok(length) if length <= LENGTH_MAX => Ok(length),
-        _ => Err(Fault::new(format!("a reply has the unsupported length {text:?}"))),
+        _ => Err(BenchError::new(format!("a reply has the unsupported length {text:?}"))),
     }
 }

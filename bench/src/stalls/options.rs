@@ -4,7 +4,7 @@ use std::num::NonZeroU32;
 use std::path::{Path, PathBuf};
 
 use super::TYPES;
-use crate::fault::{Context, Fault};
+use crate::fault::{BenchError, Context};
 
 pub(super) const HELP: &str = "\
 Measures how long a GET and a SET wait on three nodes, beside commands on very large collections.
@@ -29,7 +29,9 @@ pub(super) struct Options {
 
 impl Options {
     /// Returns `None` if only the help was requested.
-    pub(super) fn parse(mut args: impl Iterator<Item = String>) -> Result<Option<Self>, Fault> {
+    pub(super) fn parse(
+        mut args: impl Iterator<Item = String>,
+    ) -> Result<Option<Self>, BenchError> {
         let mut options = Self {
             engine: "memory".to_owned(),
             elements: 1_000_000,
@@ -44,7 +46,7 @@ impl Options {
             if flag == "--help" {
                 return Ok(None);
             }
-            let missing = || Fault::new(format!("{flag} needs a value\n{HELP}"));
+            let missing = || BenchError::new(format!("{flag} needs a value\n{HELP}"));
             let value = args.next().ok_or_else(missing)?;
             let both = format!("{flag} {value}");
             match (flag.as_str(), value.as_str()) {
@@ -64,7 +66,7 @@ impl Options {
                     options.quorate = std::fs::canonicalize(path).context(both)?;
                 }
                 ("--dir", path) => options.dir = Some(path.into()),
-                _ => return Err(Fault::new(format!("unknown argument {both}\n{HELP}"))),
+                _ => return Err(BenchError::new(format!("unknown argument {both}\n{HELP}"))),
             }
         }
         Ok(Some(options))

@@ -5,13 +5,13 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use crate::fault::Fault;
+use crate::fault::BenchError;
 use crate::resp::Connection;
 
 /// The pause between a reply and the next command. A stall is underestimated by at most this much.
 const PAUSE: Duration = Duration::from_millis(1);
 
-pub(super) struct Waits {
+pub(super) struct Latencies {
     pub(super) longest: Duration,
     pub(super) p99: Duration,
 }
@@ -20,8 +20,8 @@ pub(super) struct Waits {
 pub(super) fn beside<T>(
     port: u16,
     commands: [&str; 2],
-    work: impl FnOnce() -> Result<T, Fault>,
-) -> Result<(T, [Waits; 2]), Fault> {
+    work: impl FnOnce() -> Result<T, BenchError>,
+) -> Result<(T, [Latencies; 2]), BenchError> {
     let is_over = &AtomicBool::new(false);
     thread::scope(|scope| {
         let probes = commands.map(|command| scope.spawn(move || repeat(port, command, is_over)));
@@ -32,7 +32,7 @@ pub(super) fn beside<T>(
     })
 }
 
-fn repeat(port: u16, command: &str, is_over: &AtomicBool) -> Result<Waits, Fault> {
+fn repeat(port: u16, command: &str, is_over: &AtomicBool) -> Result<Latencies, BenchError> {
     let (mut client, command) = (Connection::open(port)?, [command.to_owned()]);
     let mut waits = Vec::new();
     while waits.is_empty() || !is_over.load(Ordering::Relaxed) {
@@ -42,5 +42,5 @@ fn repeat(port: u16, command: &str, is_over: &AtomicBool) -> Result<Waits, Fault
         thread::sleep(PAUSE);
     }
     waits.sort_unstable();
-    Ok(Waits { longest: waits[waits.len() - 1], p99: waits[waits.len() * 99 / 100] })
+    Ok(Latencies { longest: waits[waits.len() - 1], p99: waits[waits.len() * 99 / 100] })
 }

@@ -7,7 +7,7 @@ use h2::client::SendRequest;
 use h2::{RecvStream, SendStream};
 use prost::Message;
 
-use crate::fault::{Context, Fault};
+use crate::fault::{BenchError, Context};
 
 /// The size of a gRPC message's prefix, which holds a compression flag and the length.
 const PREFIX_BYTES: usize = 5;
@@ -33,13 +33,13 @@ pub(super) struct Range {
 }
 
 #[derive(Message)]
-pub(super) struct Found {
+pub(super) struct RangeResponse {
     #[prost(message, repeated, tag = 2)]
-    pub(super) pairs: Vec<Pair>,
+    pub(super) pairs: Vec<KeyValue>,
 }
 
 #[derive(Message)]
-pub(super) struct Pair {
+pub(super) struct KeyValue {
     #[prost(bytes = "bytes", tag = 5)]
     pub(super) value: Bytes,
 }
@@ -52,7 +52,7 @@ struct Watch {
 }
 
 #[derive(Message)]
-pub(super) struct Watched {
+pub(super) struct WatchResponse {
     #[prost(bool, tag = 3)]
     is_created: bool,
     #[prost(message, repeated, tag = 11)]
@@ -62,7 +62,7 @@ pub(super) struct Watched {
 #[derive(Message)]
 pub(super) struct Event {
     #[prost(message, tag = 2)]
-    pub(super) pair: Option<Pair>,
+    pub(super) pair: Option<KeyValue>,
 }
 
 /// One connection. Clones share it.
@@ -70,7 +70,7 @@ pub(super) struct Event {
 pub(super) struct Client(SendRequest<Bytes>, u16);
 
 impl Client {
-    pub(super) async fn connect(port: u16) -> Result<Self, Fault> {
+    pub(super) async fn connect(port: u16) -> Result<Self, BenchError> {
         let socket =
             tokio::net::TcpStream::connect(("127.0.0.1", port)).await.context("connect")?;
         socket.set_nodelay(true).context("connect")?;
@@ -86,7 +86,7 @@ impl Client {
         &self,
         method: &str,
         request: &impl Message,
-    ) -> Result<R, Fault> {
+    ) -> Result<R, BenchError> {
         let mut responses = self.open(method, request, true).await?;
         let response = responses.next().await?;
         while responses.body.data().await.transpose().context(method)?.is_some() {}
@@ -94,10 +94,10 @@ impl Client {
     }
 
     /// Starts a watch, and returns once the server has confirmed it.
-    pub(super) async fn watch(&self, keys: Range) -> Result<Responses, Fault> {
+    pub(super) async fn watch(&self, keys: Range) -> Result<Responses, BenchError> {
         let mut responses = self.open("Watch/Watch", &Watch { create: Some(keys) }, false).await?;
-        let is_created = responses.next::<Watched>().await?.is_created;
-        is_created.then_some(responses).ok_or_else(|| Fault::new("the watch was not created"))
+        let is_created = responses.next::<WatchResponse>().await?.is_created;
+        is_created.then_some(responses).ok_or_else(|| BenchError::new("the watch was not created"))
     }
 
     async fn open(
@@ -105,7 +105,7 @@ impl Client {
         method: &str,
         message: &impl Message,
         is_last: bool,
-    ) -> Result<Responses, Fault> {
+    ) -> Result<Responses, BenchError> {
         let head =
             ::http::Request::post(format!("http://127.0.0.1:{}/etcdserverpb.{method}", self.1))
                 .header("content-type", "application/grpc")
@@ -120,7 +120,7 @@ impl Client {
         requests.send_data(frame.freeze(), is_last).context(method)?;
         let (head, body) = response.await.context(method)?.into_parts();
         if head.headers.contains_key("grpc-status") {
-            return Err(Fault::new(format!("{method}: {:?}", head.headers)));
+            return Err(BenchError::new(format!("{method}: {:?}", head.headers)));
         }
         Ok(Responses { body, held: BytesMut::new(), _requests: requests })
     }
@@ -134,7 +134,7 @@ pub(super) struct Responses {
 }
 
 impl Responses {
-    pub(super) async fn next<R: Message + Default>(&mut self) -> Result<R, Fault> {
+    pub(super) async fn next<R: Message + Default>(&mut self) -> Result<R, BenchError> {
         loop {
             if let Some(mut length) = self.held.get(1..PREFIX_BYTES)
                 && let end = PREFIX_BYTES + length.get_u32() as usize
@@ -145,18 +145,18 @@ impl Responses {
             }
             let Some(piece) = self.body.data().await.transpose().context("read a response")? else {
                 self.status().await?;
-                return Err(Fault::new("a call has ended without a response"));
+                return Err(BenchError::new("a call has ended without a response"));
             };
             self.body.flow_control().release_capacity(piece.len()).context("read a response")?;
             self.held.extend_from_slice(&piece);
         }
     }
 
-    async fn status(&mut self) -> Result<(), Fault> {
+    async fn status(&mut self) -> Result<(), BenchError> {
         let trailers = poll_fn(|cx| self.body.poll_trailers(cx)).await.context("read a status")?;
         match trailers.as_ref().and_then(|it| it.get("grpc-status")) {
             Some(status) if status == "0" => Ok(()),
-            _ => Err(Fault::new(format!("a call has failed: {trailers:?}"))),
+            _ => Err(BenchError::new(format!("a call has failed: {trailers:?}"))),
         }
     }
 }

@@ -5,8 +5,8 @@ use std::time::{Duration, Instant};
 
 use tokio::task::JoinSet;
 
-use super::grpc::{Client, Found, Put, Range, Responses, Watched};
-use crate::fault::{Context, Fault};
+use super::grpc::{Client, Put, Range, RangeResponse, Responses, WatchResponse};
+use crate::fault::{BenchError, Context};
 
 /// About the size of a small object of Kubernetes.
 const VALUE_BYTES: usize = 2048;
@@ -54,7 +54,7 @@ impl Load {
         (port, watch_port): (u16, u16),
         calls: u64,
         keys: u64,
-    ) -> Result<Vec<Duration>, Fault> {
+    ) -> Result<Vec<Duration>, BenchError> {
         let epoch = Instant::now();
         let watcher = if matches!(self, Self::Puts | Self::PacedPuts) {
             let events = Client::connect(watch_port).await?.watch(from(0, 0)).await?;
@@ -84,7 +84,7 @@ impl Load {
         numbers: impl Iterator<Item = u64>,
         keys: u64,
         epoch: Instant,
-    ) -> Result<(), Fault> {
+    ) -> Result<(), BenchError> {
         let mut pace = tokio::time::interval(PACE);
         for number in numbers {
             if self == Self::PacedPuts {
@@ -101,10 +101,10 @@ impl Load {
                 Self::Gets => (Range { key: key(first), ..Range::default() }, 1),
                 Self::Pages => (from(first, PAGE_KEYS), PAGE_KEYS.min(keys - first)),
             };
-            let found: Found = client.call("KV/Range", &range).await?;
+            let found: RangeResponse = client.call("KV/Range", &range).await?;
             let whole = found.pairs.iter().filter(|pair| pair.value.len() == VALUE_BYTES).count();
             if whole as u64 != expected {
-                return Err(Fault::new(format!("{whole} values instead of {expected}")));
+                return Err(BenchError::new(format!("{whole} values instead of {expected}")));
             }
         }
         Ok(())
@@ -120,12 +120,16 @@ fn from(first: u64, limit: u64) -> Range {
 }
 
 /// Waits for `count` events. Each value begins with the time at which it was sent.
-async fn delays(mut events: Responses, count: u64, epoch: Instant) -> Result<Vec<Duration>, Fault> {
+async fn delays(
+    mut events: Responses,
+    count: u64,
+    epoch: Instant,
+) -> Result<Vec<Duration>, BenchError> {
     let mut delays = Vec::new();
     while (delays.len() as u64) < count {
-        for event in events.next::<Watched>().await?.events {
+        for event in events.next::<WatchResponse>().await?.events {
             let sent = event.pair.and_then(|pair| pair.value.first_chunk().copied());
-            let sent = sent.ok_or_else(|| Fault::new("an event has no value"))?;
+            let sent = sent.ok_or_else(|| BenchError::new("an event has no value"))?;
             delays.push(epoch.elapsed() - Duration::from_secs_f64(f64::from_le_bytes(sent)));
         }
     }

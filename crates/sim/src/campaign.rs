@@ -9,20 +9,20 @@ use std::time::Duration;
 
 use quorate_node::Config;
 
-use crate::check::live::Healing;
+use crate::check::live::RecoveryTimes;
 use crate::check::violation::Violation;
 use crate::client::swarm::Families;
-use crate::cluster::{Boot, NodeSpec, Sizes};
-use crate::engines::Engines;
-use crate::fault::kind::Tally;
+use crate::cluster::{BootFn, LogThresholds, NodeSpec};
+use crate::engines::EngineMix;
+use crate::fault::kind::FaultCounts;
 use crate::fault::{FaultKind, Profile};
-use crate::growth::{self, Growth};
+use crate::growth::{self, GrowthMode};
 use crate::member;
 use crate::run::{Report, plan, run_plan};
-use crate::setup::{Disks, Leases, Lifetimes, Setup};
-use crate::shrink::{Cut, shrink};
+use crate::setup::{Durability, ExpiryCheck, LeaseCheck, Setup};
+use crate::shrink::{Reduction, shrink};
 use crate::toy::{self, Defect};
-use crate::world::Recording;
+use crate::world::TraceMode;
 
 /// The settings that all seeds of a campaign share.
 #[derive(Clone, Debug)]
@@ -36,9 +36,9 @@ pub struct Campaign {
     /// [`SWARM_PROFILES`] and of a campaign without a profile chooses its own.
     pub families: Option<Families>,
     /// Whether the nodes' disks persist the data that they report as synced.
-    pub disks: Disks,
+    pub disks: Durability,
     /// If set, only this subset of the fault plan and of the cluster is run.
-    pub cut: Option<Cut>,
+    pub cut: Option<Reduction>,
     /// A planted bug that must be found.
     #[cfg(feature = "planted-bugs")]
     pub planted: Option<quorate_consensus::planted::PlantedBug>,
@@ -56,7 +56,7 @@ impl Default for Campaign {
             toy: None,
             profile: None,
             families: None,
-            disks: Disks::default(),
+            disks: Durability::default(),
             cut: None,
             #[cfg(feature = "planted-bugs")]
             planted: None,
@@ -103,7 +103,7 @@ pub struct Outcome {
     /// The number of simulator events and task polls.
     pub steps: u64,
     /// How often each kind of fault had an effect.
-    pub tally: Tally,
+    pub fault_counts: FaultCounts,
     /// The numbers of operations that completed, were not applied, and had an unknown outcome.
     pub operations: (u64, u64, u64),
     /// The number of key groups for which the linearizability search gave up.
@@ -112,7 +112,7 @@ pub struct Outcome {
     /// operations on the same keys whose position in the order is unknown.
     pub witnessed: (u64, u64),
     /// How long the cluster took to recover after the faults.
-    pub healing: Healing,
+    pub healing: RecoveryTimes,
     /// How long the run took, in simulated time.
     pub took: Duration,
     /// Rare branches of the code, and how often they were reached.
@@ -123,8 +123,8 @@ pub struct Outcome {
 const SLOW_TICK: Duration = Duration::from_millis(80);
 
 /// Returns the setup for profile `name` if it is one of the profiles in which the cluster grows.
-fn growing(name: &str, seed: u64, boot: Rc<Boot>) -> Option<Setup> {
-    let engines = Engines::Mixed { odd: seed.is_multiple_of(2) };
+fn growing(name: &str, seed: u64, boot: Rc<BootFn>) -> Option<Setup> {
+    let engines = EngineMix::Mixed { odd: seed.is_multiple_of(2) };
     let usual = Setup { engines, web: true, ..Setup::new(Rc::clone(&boot)) };
     let waves = match name {
         "growth" => {
@@ -134,7 +134,7 @@ fn growing(name: &str, seed: u64, boot: Rc<Boot>) -> Option<Setup> {
         }
         "steps" => {
             let (shards, policy) = (u16::from(!seed.is_multiple_of(3)), seed % 4 == 3);
-            let (growth, profile) = (Growth::Drawn, Profile::steps());
+            let (growth, profile) = (GrowthMode::Drawn, Profile::steps());
             return Some(Setup {
                 shards,
                 policy,
@@ -149,7 +149,7 @@ fn growing(name: &str, seed: u64, boot: Rc<Boot>) -> Option<Setup> {
         "thirty" => growth::THIRTY,
         _ => return None,
     };
-    let (growth, profile) = (Growth::To(waves), Profile::long_growth());
+    let (growth, profile) = (GrowthMode::To(waves), Profile::long_growth());
     let spares = waves.last()?.0 - usual.nodes;
     // Use a slow tick, because heartbeats of hundreds of members dominate the run time.
     let slowly = |_: &NodeSpec, config: &mut Config| {
@@ -162,7 +162,7 @@ fn growing(name: &str, seed: u64, boot: Rc<Boot>) -> Option<Setup> {
 impl Campaign {
     /// Returns the cluster setup for `seed`, or `None` if the profile does not exist.
     pub fn setup(&self, seed: u64) -> Option<Setup> {
-        let boot: Rc<Boot> = self.toy.map_or_else(member::boot, toy::boot);
+        let boot: Rc<BootFn> = self.toy.map_or_else(member::boot, toy::boot);
         let drawn = match &self.profile {
             // Inject all faults, and add extra nodes, which become spares.
             Some(name) if name == "policy" => {
@@ -192,14 +192,17 @@ impl Campaign {
                         Setup { lease: true, sessions: 9, ..usual }
                     }
                     "beyond" => {
-                        let leases = Leases::Distrusted;
+                        let leases = LeaseCheck::Distrusted;
                         Setup { lease: true, leases, sessions: 9, ..usual }
                     }
                     // As with leader leases, clock drift stays within the allowed limit.
                     "versioned" => {
-                        let sizes =
-                            Sizes { snapshot_log_bytes: 8 * 1024, entries_kept: 8, ..usual.sizes };
-                        let engines = Engines::Mixed { odd: seed.is_multiple_of(2) };
+                        let sizes = LogThresholds {
+                            snapshot_log_bytes: 8 * 1024,
+                            entries_kept: 8,
+                            ..usual.sizes
+                        };
+                        let engines = EngineMix::Mixed { odd: seed.is_multiple_of(2) };
                         Setup { versioned: true, lease: true, sessions: 1, sizes, engines, ..usual }
                     }
                     "groups" => Setup { shards: 2, together: true, ..usual },
@@ -209,7 +212,7 @@ impl Campaign {
                     // Each write spans several sectors, so that part of it survives a lost sector.
                     "doubt" => Setup { padding: 1500, ..usual },
                     "cut" => {
-                        let sizes = Sizes {
+                        let sizes = LogThresholds {
                             segment_bytes: 64 * 1024,
                             snapshot_log_bytes: 8 * 1024,
                             entries_kept: 8,
@@ -222,7 +225,7 @@ impl Campaign {
             None if self.toy.is_some() => Setup::new(boot),
             None => Setup::drawn(seed, boot),
         };
-        let lifetimes = self.toy.map_or(Lifetimes::Kept, |_| Lifetimes::Ignored);
+        let lifetimes = self.toy.map_or(ExpiryCheck::Kept, |_| ExpiryCheck::Ignored);
         let setup = Setup { disks: self.disks, lifetimes, ..drawn };
         Some(setup.with_swarm(seed, self.families_of(seed)))
     }
@@ -237,7 +240,7 @@ impl Campaign {
     }
 
     /// Runs `seed`; `None` when there is no such profile.
-    pub fn run(&self, seed: u64, recording: Recording) -> Option<(Outcome, Report)> {
+    pub fn run(&self, seed: u64, recording: TraceMode) -> Option<(Outcome, Report)> {
         #[cfg(feature = "planted-bugs")]
         quorate_consensus::planted::plant(self.planted);
         let whole = self.setup(seed)?;
@@ -258,12 +261,12 @@ impl Campaign {
             seed,
             setup: format!("{setup:?}"),
             has_shards: setup.shards > 0,
-            grows: setup.growth != Growth::None,
+            grows: setup.growth != GrowthMode::None,
             violations,
             shrunk: String::new(),
             digest: report.digest,
             steps: report.steps,
-            tally: report.tally.clone(),
+            fault_counts: report.fault_counts.clone(),
             operations: report.history.outcomes(),
             undecided: report.judgement.undecided,
             witnessed: (report.judgement.placed, report.judgement.loose),
@@ -281,7 +284,7 @@ impl Campaign {
         words.extend(self.profile.as_ref().map(|name| format!("--profile {name}")));
         words.extend(self.families.as_ref().map(|families| format!("--families {families}")));
         words.extend(self.toy.map(|defect| format!("--toy {}", defect.name())));
-        words.extend((self.disks == Disks::Lying).then(|| "--lying-disks".to_owned()));
+        words.extend((self.disks == Durability::Lying).then(|| "--lying-disks".to_owned()));
         words.extend(self.twice.then(|| "--twice".to_owned()));
         words.extend(self.cut.as_ref().map(|cut| format!("--cut {cut}")));
         words.join(" ")
@@ -291,7 +294,7 @@ impl Campaign {
     fn shrink(&self, seed: u64, outcome: &Outcome) -> String {
         let setup = self.setup(seed).filter(|_| self.shrinks && self.cut.is_none());
         // Growing to a target size takes too long to repeat for shrinking.
-        let setup = setup.filter(|setup| !matches!(setup.growth, Growth::To(_)));
+        let setup = setup.filter(|setup| !matches!(setup.growth, GrowthMode::To(_)));
         let Some(setup) = setup else { return String::new() };
         let properties = outcome.violations.iter().map(|violation| violation.property).collect();
         let (cut, mut text) = shrink(seed, &setup, &plan(seed, &setup), properties);
@@ -320,7 +323,7 @@ impl Campaign {
                         let seed = next.fetch_add(1, Ordering::Relaxed);
                         let enough = failed.load(Ordering::Relaxed) >= self.failed_max;
                         let outcome = Some(seed).filter(|seed| !enough && goes_on(*seed));
-                        let outcome = outcome.and_then(|it| self.run(it, Recording::Digest));
+                        let outcome = outcome.and_then(|it| self.run(it, TraceMode::Digest));
                         let Some((mut outcome, _)) = outcome else { return };
                         if !outcome.violations.is_empty()
                             && failed.fetch_add(1, Ordering::Relaxed) < SHRUNK_MAX
@@ -351,11 +354,11 @@ pub struct Summary {
     /// The number of seeds that violated a property.
     pub failed: u64,
     /// How often each kind of fault had an effect.
-    pub tally: Tally,
+    pub fault_counts: FaultCounts,
     /// Rare branches of the code, and how often they were reached.
     pub branches: BTreeMap<String, u64>,
     took: Duration,
-    healing: Healing,
+    healing: RecoveryTimes,
     operations: (u64, u64, u64),
     undecided: u64,
     witnessed: (u64, u64),
@@ -376,7 +379,7 @@ impl Summary {
         self.undecided += outcome.undecided;
         self.witnessed.0 += outcome.witnessed.0;
         self.witnessed.1 += outcome.witnessed.1;
-        self.tally.add_all(&outcome.tally);
+        self.fault_counts.add_all(&outcome.fault_counts);
         for (branch, count) in &outcome.branches {
             *self.branches.entry(branch.clone()).or_default() += count;
         }
@@ -404,7 +407,7 @@ impl fmt::Display for Summary {
             self.seeds,
             self.failed,
             self.hours(),
-            self.tally.total(),
+            self.fault_counts.total(),
             self.undecided
         )?;
         let (placed, loose) = self.witnessed;
@@ -420,7 +423,7 @@ impl fmt::Display for Summary {
             seconds(self.healing.served),
             seconds(self.healing.orders)
         )?;
-        writeln!(f, "faults: {}", self.tally)?;
+        writeln!(f, "faults: {}", self.fault_counts)?;
         writeln!(f, "branches:")?;
         self.branches.iter().try_for_each(|(branch, count)| writeln!(f, "{count:>8} {branch}"))
     }

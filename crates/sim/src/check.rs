@@ -47,12 +47,12 @@ pub mod whole;
 pub mod witness;
 mod writers;
 
-pub use self::judgement::Judgement;
+pub use self::judgement::CheckResult;
 pub use self::violation::Violation;
 use crate::history::History;
 
 /// Runs all checks.
-pub fn judge(history: &History) -> Judgement {
+pub fn judge(history: &History) -> CheckResult {
     let mut judgement = linearizable::check(history);
     let witnessed = witness::check(history);
     (judgement.placed, judgement.loose) = (witnessed.placed, witnessed.loose);

@@ -20,17 +20,17 @@ use std::rc::Rc;
 pub use quorate_env::timeout as within;
 
 use self::swarm::Families;
-use crate::history::{Asker, Command, History, OperationId, Outcome};
-use crate::ledger::Ledger;
+use crate::history::{ClientId, Command, History, OperationId, Outcome};
+use crate::ledger::RequestLog;
 use crate::shards::tags;
-use crate::world::Now;
+use crate::world::TrueClock;
 
 /// Failures are grouped for counting by this many leading words of their message.
 const REASON_WORDS: usize = 8;
 
 /// The read consistency level of a session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Trust {
+pub enum ReadLevel {
     /// Linearizable reads that a quorum confirms. This is the default.
     Quorum,
     /// Reads that rely on the leader's lease.
@@ -39,10 +39,10 @@ pub enum Trust {
     Nobody,
 }
 
-impl Trust {
+impl ReadLevel {
     /// Returns the client identity that the history records for this session and connection.
-    fn asker(self, session: u32, connection: u64) -> Asker {
-        Asker { session, connection, stale: self == Self::Nobody, lease: self == Self::Lease }
+    fn client_id(self, session: u32, connection: u64) -> ClientId {
+        ClientId { session, connection, stale: self == Self::Nobody, lease: self == Self::Lease }
     }
 }
 
@@ -50,13 +50,13 @@ impl Trust {
 #[derive(Clone, Debug)]
 pub struct Clients {
     /// The true time of the simulation, which no host's clock shows.
-    pub now: Now,
+    pub now: TrueClock,
     /// The history of all requests and replies.
     pub history: Rc<RefCell<History>>,
     /// The command families that the swarm uses, besides those of the history.
     pub families: Families,
     /// The requests of the swarm.
-    pub ledger: Rc<RefCell<Ledger>>,
+    pub ledger: Rc<RefCell<RequestLog>>,
     /// The sessions stop when this becomes true.
     pub stopping: Rc<Cell<bool>>,
     /// The nodes' addresses for clients.
@@ -76,7 +76,7 @@ pub struct Clients {
 
 impl Clients {
     /// Clients with an empty history.
-    pub fn new(now: Now, nodes: Vec<String>) -> Self {
+    pub fn new(now: TrueClock, nodes: Vec<String>) -> Self {
         Self {
             now,
             history: Rc::default(),
@@ -107,8 +107,8 @@ impl Clients {
         self.history.borrow().has_shards
     }
 
-    fn call(&self, asker: Asker, commands: Vec<Command>) -> OperationId {
-        self.history.borrow_mut().call(self.now.get(), asker, commands)
+    fn call(&self, client_id: ClientId, commands: Vec<Command>) -> OperationId {
+        self.history.borrow_mut().call(self.now.get(), client_id, commands)
     }
 
     fn count_failure(&self, why: &str) {

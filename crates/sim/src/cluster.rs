@@ -9,10 +9,10 @@ use quorate_engine::EngineKind;
 use quorate_env::Env;
 use quorate_env::tasks::Task;
 
-use crate::client::operator::{Leaving, OperatorQueue, Request, Vote};
-use crate::engines::Engines;
-use crate::fault::act::Order;
-use crate::observe::Watch;
+use crate::client::operator::{OperatorQueue, RemovalReason, Request, RoleChange};
+use crate::engines::EngineMix;
+use crate::fault::act::AdminOp;
+use crate::observe::RunObserver;
 use crate::tuning::Tuning;
 use crate::world::{HostId, World};
 
@@ -37,7 +37,7 @@ pub struct Member {
 /// The thresholds for starting a new log segment, compacting the log and taking a snapshot. They
 /// are small, so that these events are frequent in a run of half a minute.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Sizes {
+pub struct LogThresholds {
     /// The size of a log segment.
     pub segment_bytes: u64,
     /// A snapshot is made when the log is larger than this.
@@ -46,7 +46,7 @@ pub struct Sizes {
     pub entries_kept: u64,
 }
 
-impl Default for Sizes {
+impl Default for LogThresholds {
     fn default() -> Self {
         Self { segment_bytes: 256 * 1024, snapshot_log_bytes: 64 * 1024, entries_kept: 1024 }
     }
@@ -79,7 +79,7 @@ pub struct NodeSpec {
     /// The number of times that the node was started before.
     pub restarts: u64,
     /// The thresholds for log segments and snapshots.
-    pub sizes: Sizes,
+    pub sizes: LogThresholds,
     /// The unusual settings that the seed has chosen.
     pub tuning: Tuning,
     /// The node's storage engine.
@@ -90,7 +90,7 @@ pub struct NodeSpec {
     /// an embedded node.
     pub may_grow: bool,
     /// The observer that receives the node's internal events.
-    pub watch: Rc<Watch>,
+    pub watch: Rc<RunObserver>,
 }
 
 /// How a node enters the cluster.
@@ -108,7 +108,7 @@ pub enum JoinMode {
 
 /// A node's program: returns the main task of one process. When the task returns, the process has
 /// ended.
-pub type Boot = dyn Fn(NodeSpec) -> Task;
+pub type BootFn = dyn Fn(NodeSpec) -> Task;
 
 /// The role of a host in the cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -128,7 +128,7 @@ enum HostRole {
 }
 
 #[derive(Clone, Debug)]
-struct Slot {
+struct NodeSlot {
     host: HostId,
     part: HostRole,
     entrance: JoinMode,
@@ -141,16 +141,16 @@ struct Slot {
 /// The simulated nodes and their hosts.
 #[derive(Clone)]
 pub struct Cluster {
-    boot: Rc<Boot>,
-    sizes: Sizes,
+    boot: Rc<BootFn>,
+    sizes: LogThresholds,
     tuning: Tuning,
-    engines: Engines,
+    engines: EngineMix,
     members: Rc<[Member]>,
     has_zones: bool,
     shards: u16,
     may_grow: bool,
-    slots: Vec<Slot>,
-    watch: Rc<Watch>,
+    slots: Vec<NodeSlot>,
+    watch: Rc<RunObserver>,
 }
 
 impl fmt::Debug for Cluster {
@@ -162,14 +162,20 @@ impl fmt::Debug for Cluster {
 impl Cluster {
     /// Adds a host to the world for each of `count` nodes and `spares` spare nodes. None of them
     /// runs yet.
-    pub fn new(world: &mut World, count: u64, spares: u64, boot: Rc<Boot>, sizes: Sizes) -> Self {
+    pub fn new(
+        world: &mut World,
+        count: u64,
+        spares: u64,
+        boot: Rc<BootFn>,
+        sizes: LogThresholds,
+    ) -> Self {
         let member = |number| {
             let name = format!("n{number}");
             let addr = format!("{name}:{PORT}");
             Member { number, name, addr }
         };
         let members: Rc<[Member]> = (1..=count + spares).map(member).collect();
-        let slot = |member: &Member| Slot {
+        let slot = |member: &Member| NodeSlot {
             host: world.add_host(&member.name),
             part: if member.number <= count { HostRole::Node } else { HostRole::Spare },
             entrance: if member.number == 1 { JoinMode::Bootstraps } else { JoinMode::Joins },
@@ -178,7 +184,7 @@ impl Cluster {
             starts: 0,
         };
         let slots = members.iter().map(slot).collect();
-        let engines = Engines::default();
+        let engines = EngineMix::default();
         Self {
             boot,
             sizes,
@@ -195,7 +201,7 @@ impl Cluster {
 
     /// Selects which nodes use the disk engine.
     #[must_use]
-    pub fn with_engines(self, engines: Engines) -> Self {
+    pub fn with_engines(self, engines: EngineMix) -> Self {
         Self { engines, ..self }
     }
 
@@ -235,7 +241,7 @@ impl Cluster {
     }
 
     /// The observer of the nodes.
-    pub fn watch(&self) -> Rc<Watch> {
+    pub fn watch(&self) -> Rc<RunObserver> {
         Rc::clone(&self.watch)
     }
 
@@ -245,7 +251,8 @@ impl Cluster {
     }
 
     fn live(&self) -> impl Iterator<Item = &Member> {
-        let live = |(slot, _): &(&Slot, _)| matches!(slot.part, HostRole::Node | HostRole::Leaving);
+        let live =
+            |(slot, _): &(&NodeSlot, _)| matches!(slot.part, HostRole::Node | HostRole::Leaving);
         self.slots.iter().zip(self.members.iter()).filter(live).map(|(_, member)| member)
     }
 
@@ -256,14 +263,15 @@ impl Cluster {
 
     /// Returns the names and addresses of the current nodes that are not being removed.
     pub fn staying(&self) -> Vec<(String, String)> {
-        let stays = |(slot, _): &(&Slot, _)| slot.part == HostRole::Node;
-        let named = |(slot, member): (&Slot, &Member)| (slot.name.clone(), member.addr.clone());
+        let stays = |(slot, _): &(&NodeSlot, _)| slot.part == HostRole::Node;
+        let named = |(slot, member): (&NodeSlot, &Member)| (slot.name.clone(), member.addr.clone());
         self.slots.iter().zip(self.members.iter()).filter(stays).map(named).collect()
     }
 
     /// The names of the nodes that were told to join and will stay.
     pub fn joining(&self) -> Vec<String> {
-        let joins = |slot: &&Slot| slot.part == HostRole::Node && slot.entrance != JoinMode::Waits;
+        let joins =
+            |slot: &&NodeSlot| slot.part == HostRole::Node && slot.entrance != JoinMode::Waits;
         self.slots.iter().filter(joins).map(|slot| slot.name.clone()).collect()
     }
 
@@ -272,7 +280,7 @@ impl Cluster {
         self.slots.iter().filter(|slot| slot.part == HostRole::Gone).map(|slot| slot.host).collect()
     }
 
-    fn slot(&mut self, host: HostId) -> Option<&mut Slot> {
+    fn slot(&mut self, host: HostId) -> Option<&mut NodeSlot> {
         self.slots.iter_mut().find(|slot| slot.host == host)
     }
 
@@ -289,35 +297,44 @@ impl Cluster {
     }
 
     /// Converts an action of the fault plan into a request, and queues it for the operator.
-    pub fn order(&mut self, world: &mut World, order: Order, office: &OperatorQueue) {
+    pub fn order(&mut self, world: &mut World, order: AdminOp, operator_queue: &OperatorQueue) {
         let (host, leaving) = match order {
-            Order::Transfer(to) => {
+            AdminOp::Transfer(to) => {
                 let to = to.and_then(|host| self.slot(host)).map(|slot| slot.name.clone());
-                return office.order(Request::Transfer(to));
+                return operator_queue.order(Request::Transfer(to));
             }
-            Order::Promote(host) | Order::Demote(host) => {
-                let vote =
-                    if matches!(order, Order::Promote(_)) { Vote::Given } else { Vote::Taken };
+            AdminOp::Promote(host) | AdminOp::Demote(host) => {
+                let vote = if matches!(order, AdminOp::Promote(_)) {
+                    RoleChange::Given
+                } else {
+                    RoleChange::Taken
+                };
                 if self.slot(host).is_some_and(|slot| slot.part == HostRole::Node) {
-                    office.order(Request::Vote { name: self.name(host), vote });
+                    operator_queue.order(Request::Vote { name: self.name(host), vote });
                 }
                 return;
             }
-            Order::Shards(order) => return office.order(Request::Reshape(order)),
-            Order::Succeed { old, new } => return self.succeed(world, old, new, office),
-            Order::Remove(host) => (host, Leaving::ForGood),
-            Order::Replace(host) => (host, Leaving::Replaced),
+            AdminOp::Shards(order) => return operator_queue.order(Request::Reshape(order)),
+            AdminOp::Succeed { old, new } => return self.succeed(world, old, new, operator_queue),
+            AdminOp::Remove(host) => (host, RemovalReason::ForGood),
+            AdminOp::Replace(host) => (host, RemovalReason::Replaced),
         };
         if let Some(slot) = self.slot(host).filter(|slot| slot.part == HostRole::Node) {
             slot.part = HostRole::Leaving;
-            office.order(Request::Leave { host, name: slot.name.clone(), leaving });
+            operator_queue.order(Request::Leave { host, name: slot.name.clone(), leaving });
         }
     }
 
     /// Starts a node on the spare host `new`, and asks the operator to replace the node on `old`
     /// with it.
-    fn succeed(&mut self, world: &mut World, old: HostId, new: HostId, office: &OperatorQueue) {
-        let is = |slot: &Slot, host, part| slot.host == host && slot.part == part;
+    fn succeed(
+        &mut self,
+        world: &mut World,
+        old: HostId,
+        new: HostId,
+        operator_queue: &OperatorQueue,
+    ) {
+        let is = |slot: &NodeSlot, host, part| slot.host == host && slot.part == part;
         let there = self.slots.iter().any(|slot| is(slot, old, HostRole::Node));
         let place = self.slots.iter().position(|slot| is(slot, new, HostRole::Spare));
         let Some(place) = place.filter(|_| there) else { return };
@@ -328,7 +345,7 @@ impl Cluster {
             slot.part = HostRole::Leaving;
         }
         let (old_name, name) = (self.name(old), self.name(new));
-        office.order(Request::Succeed { host: old, old: old_name, name, addr });
+        operator_queue.order(Request::Succeed { host: old, old: old_name, name, addr });
         self.start(world, new);
     }
 
@@ -356,11 +373,11 @@ impl Cluster {
 
     /// Records that the operator has removed the node on `host`, and starts its replacement, if
     /// any.
-    pub fn removed(&mut self, world: &mut World, host: HostId, leaving: Leaving) {
+    pub fn removed(&mut self, world: &mut World, host: HostId, leaving: RemovalReason) {
         let Some(slot) = self.slot(host) else { return };
         match leaving {
-            Leaving::ForGood => slot.part = HostRole::Gone,
-            Leaving::Replaced => {
+            RemovalReason::ForGood => slot.part = HostRole::Gone,
+            RemovalReason::Replaced => {
                 slot.part = HostRole::Node;
                 slot.entrance = JoinMode::Joins;
                 slot.generation += 1;

@@ -4,7 +4,7 @@
 use quorate_node::observer::Activity;
 
 use crate::campaign::Summary;
-use crate::fault::{FaultKind, Moment};
+use crate::fault::{FaultKind, TriggerPoint};
 
 /// A campaign with this many seeds must cover all faults and all branches that are not rare.
 const SEEDS_MIN: u64 = 200;
@@ -138,7 +138,7 @@ pub fn missed(summary: &Summary, strictly: bool) -> Vec<String> {
     if !strictly && summary.seeds < SEEDS_MIN {
         return Vec::new();
     }
-    let kinds = FaultKind::ALL.iter().filter(|kind| summary.tally.count(**kind) == 0);
+    let kinds = FaultKind::ALL.iter().filter(|kind| summary.fault_counts.count(**kind) == 0);
     let with_shards = summary.seeds_with_shards >= SEEDS_MIN;
     let grows = summary.seeds_that_grow >= SEEDS_MIN;
     let is_due = |kind: &&FaultKind| match kind.is_of_growth() {
@@ -160,10 +160,10 @@ pub fn missed(summary: &Summary, strictly: bool) -> Vec<String> {
 }
 
 /// Returns the steps of splits and moves that never triggered a fault.
-pub fn missed_steps(summary: &Summary) -> Vec<Moment> {
-    let is_missed = |moment: &Moment| {
+pub fn missed_steps(summary: &Summary) -> Vec<TriggerPoint> {
+    let is_missed = |moment: &TriggerPoint| {
         let branch = format!("ambush at {moment:?}:");
         !summary.branches.keys().any(|said| said.starts_with(&branch))
     };
-    Moment::OF_SPLIT.into_iter().chain(Moment::OF_MOVE).filter(is_missed).collect()
+    TriggerPoint::OF_SPLIT.into_iter().chain(TriggerPoint::OF_MOVE).filter(is_missed).collect()
 }

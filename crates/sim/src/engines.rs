@@ -18,12 +18,12 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use quorate_engine::{Engine, EngineError, EngineFactory, EngineKind, MemoryEngine};
 use quorate_env::Disk;
 
-use self::engine::WaitingEngine;
+use self::engine::SimDiskEngine;
 use self::state::State;
 
 /// Which nodes use the disk engine.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Engines {
+pub enum EngineMix {
     /// All nodes use the memory engine.
     #[default]
     Memory,
@@ -36,7 +36,7 @@ pub enum Engines {
     Disk,
 }
 
-impl Engines {
+impl EngineMix {
     /// The engine of the node `number`.
     pub fn of(self, number: u64) -> EngineKind {
         let disk = match self {
@@ -49,19 +49,19 @@ impl Engines {
 }
 
 /// Creates engines whose states are files of a simulated disk.
-pub struct WaitingFactory {
+pub struct SimEngineFactory {
     disk: Arc<dyn Disk>,
     /// The highest state number assigned so far.
     last: AtomicU64,
 }
 
-impl fmt::Debug for WaitingFactory {
+impl fmt::Debug for SimEngineFactory {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("SimEngineFactory")
     }
 }
 
-impl WaitingFactory {
+impl SimEngineFactory {
     /// Creates engines on this disk.
     pub fn new(disk: Arc<dyn Disk>) -> Self {
         Self { disk, last: AtomicU64::new(0) }
@@ -90,10 +90,10 @@ impl WaitingFactory {
 }
 
 fn engine((state, content): (State, MemoryEngine)) -> Box<dyn Engine> {
-    Box::new(WaitingEngine::sealed(state, content))
+    Box::new(SimDiskEngine::sealed(state, content))
 }
 
-impl EngineFactory for WaitingFactory {
+impl EngineFactory for SimEngineFactory {
     fn kind(&self) -> EngineKind {
         EngineKind::Disk
     }
@@ -125,7 +125,7 @@ impl EngineFactory for WaitingFactory {
         let there = census.all.iter().chain(&census.whole).max().copied().unwrap_or(0);
         let number = self.last.fetch_max(there, Ordering::Relaxed).max(there) + 1;
         self.last.store(number, Ordering::Relaxed);
-        Ok(Box::new(WaitingEngine::fresh(State::new(&self.disk, dir, number))))
+        Ok(Box::new(SimDiskEngine::fresh(State::new(&self.disk, dir, number))))
     }
 
     fn clear(&self, dir: &Path) -> Result<(), EngineError> {

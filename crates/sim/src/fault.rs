@@ -15,11 +15,11 @@ pub mod plan;
 pub mod profile;
 pub mod scene;
 
-pub use act::Act;
-pub use ambush::Ambush;
+pub use act::FaultAction;
+pub use ambush::TriggeredFault;
 pub use effect::Effects;
 pub use kind::FaultKind;
-pub use moment::Moment;
+pub use moment::TriggerPoint;
 pub use plan::{Fault, Plan, Step};
 pub use profile::Profile;
-pub use scene::Scene;
+pub use scene::HostSet;

@@ -6,7 +6,7 @@ use std::time::Duration;
 use quorate_node::shards::Layout;
 
 use crate::check::Violation;
-use crate::client::operator::Reshaping;
+use crate::client::operator::LayoutChange;
 
 /// A cluster size, as the number of nodes and the number of shards.
 pub type Size = (u64, u16);
@@ -21,7 +21,7 @@ pub const ENDS_WITHIN: Duration = Duration::from_secs(30);
 
 /// What initiates splits and moves.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Growth {
+pub enum GrowthMode {
     /// The cluster does not grow.
     #[default]
     None,
@@ -33,11 +33,11 @@ pub enum Growth {
 
 /// The next action towards the target size.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Next {
+pub enum NextAction {
     /// Start nodes until this many are running.
     Machines(u64),
     /// Send this request to the operator.
-    Order(Reshaping),
+    Order(LayoutChange),
     /// Wait for the operation in progress.
     Wait,
     /// Do nothing, because the target size is reached.
@@ -54,8 +54,8 @@ pub struct GrowthProgress {
 
 impl GrowthProgress {
     /// Creates the tracker, or returns `None` if `growth` has no target size.
-    pub fn of(growth: Growth) -> Option<Self> {
-        let Growth::To(waves) = growth else { return None };
+    pub fn of(growth: GrowthMode) -> Option<Self> {
+        let GrowthMode::To(waves) = growth else { return None };
         let waves = waves.iter().chain(waves.last()).copied().rev().collect();
         Some(Self { waves, is_balanced: false })
     }
@@ -67,23 +67,23 @@ impl GrowthProgress {
 
     /// Returns the next action. `machines` is the number of nodes that have reported their capacity
     /// to the root group's leader.
-    pub fn next(&mut self, layout: &Layout, machines: u64) -> Next {
-        let Some(&(wanted_machines, shards)) = self.waves.last() else { return Next::Rest };
+    pub fn next(&mut self, layout: &Layout, machines: u64) -> NextAction {
+        let Some(&(wanted_machines, shards)) = self.waves.last() else { return NextAction::Rest };
         if !self.is_balanced {
             let have_joined = machines >= wanted_machines;
             return match have_joined {
-                true => Next::Order(Reshaping::Balance),
-                false => Next::Machines(wanted_machines),
+                true => NextAction::Order(LayoutChange::Balance),
+                false => NextAction::Machines(wanted_machines),
             };
         }
         if layout.map.count() < shards && layout.wanted_shards < shards {
-            return Next::Order(Reshaping::Grow(shards));
+            return NextAction::Order(LayoutChange::Grow(shards));
         }
         if layout.map.count() >= shards && layout.moves.iter().all(|it| it.has_begun()) {
             self.waves.pop();
             self.is_balanced = false;
         }
-        Next::Wait
+        NextAction::Wait
     }
 
     /// Reports a violation if a target size was not reached by the end of the faults.

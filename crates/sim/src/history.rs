@@ -4,7 +4,7 @@
 use std::fmt;
 use std::rc::Rc;
 
-use crate::shards::{self, Order};
+use crate::shards::{self, OrderingScope};
 use crate::world::SimTime;
 
 /// A key.
@@ -202,7 +202,7 @@ pub enum Outcome {
 
 /// The time of a call or return, with its position in the total order of these events.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Moment {
+pub struct EventTime {
     /// The position in the total order.
     pub order: u64,
     /// The simulated time.
@@ -214,7 +214,7 @@ pub type OperationId = usize;
 
 /// A session and its connection.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Asker {
+pub struct ClientId {
     /// The session.
     pub session: u32,
     /// The unique number of the session's connection.
@@ -229,13 +229,13 @@ pub struct Asker {
 #[derive(Clone, Debug)]
 pub struct Operation {
     /// The session that sent the operation.
-    pub asker: Asker,
+    pub client_id: ClientId,
     /// The commands.
     pub commands: Vec<Command>,
     /// When the operation was sent.
-    pub called: Moment,
+    pub called: EventTime,
     /// When the outcome was known; `None` until then.
-    pub returned: Option<Moment>,
+    pub returned: Option<EventTime>,
     /// The outcome, which is unknown until the reply arrives.
     pub outcome: Outcome,
     /// Whether this is a final read, sent after all faults had ended and all other clients had
@@ -259,13 +259,13 @@ impl Operation {
 
     /// Returns true if the operation is a read in a session that allows stale reads.
     pub fn is_stale(&self) -> bool {
-        self.asker.stale && self.commands.iter().all(Command::is_read)
+        self.client_id.stale && self.commands.iter().all(Command::is_read)
     }
 
     /// Returns the session and connection whose order the operation must respect. Returns `None` if
     /// the operation may have used several connections, or has no reply.
     pub fn connection(&self) -> Option<(u32, u64)> {
-        let Asker { session, connection, .. } = self.asker;
+        let ClientId { session, connection, .. } = self.client_id;
         (connection != 0 && self.replies().is_some()).then_some((session, connection))
     }
 
@@ -279,7 +279,7 @@ impl Operation {
 impl fmt::Display for Operation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let returned = self.returned.map_or_else(|| "never".to_owned(), |it| it.at.to_string());
-        write!(f, "[{} .. {returned}] s{}", self.called.at, self.asker.session)?;
+        write!(f, "[{} .. {returned}] s{}", self.called.at, self.client_id.session)?;
         for (number, command) in self.commands.iter().enumerate() {
             write!(f, "{} {command}", if number == 0 { "" } else { ";" })?;
         }
@@ -293,7 +293,7 @@ impl fmt::Display for Operation {
 
 /// An idempotent write that was repeated after its response, and the second response.
 #[derive(Clone, Debug)]
-pub struct Repeat {
+pub struct RepeatedWrite {
     /// The operation.
     pub of: OperationId,
     /// The response to the repeated request.
@@ -307,23 +307,35 @@ pub struct History {
     /// The operations.
     pub operations: Vec<Operation>,
     /// The idempotent writes that received two responses.
-    pub repeats: Vec<Repeat>,
+    pub repeats: Vec<RepeatedWrite>,
     /// Whether the cluster is sharded, so that its keys do not share one total order.
     pub has_shards: bool,
 }
 
 impl History {
-    fn moment(&mut self, at: SimTime) -> Moment {
+    fn moment(&mut self, at: SimTime) -> EventTime {
         self.order += 1;
-        Moment { order: self.order, at }
+        EventTime { order: self.order, at }
     }
 
     /// Records that a client has sent an operation.
-    pub fn call(&mut self, at: SimTime, asker: Asker, commands: Vec<Command>) -> OperationId {
+    pub fn call(
+        &mut self,
+        at: SimTime,
+        client_id: ClientId,
+        commands: Vec<Command>,
+    ) -> OperationId {
         let called = self.moment(at);
         let outcome = Outcome::Unknown("under way".into());
         let last = false;
-        self.operations.push(Operation { asker, commands, called, returned: None, outcome, last });
+        self.operations.push(Operation {
+            client_id,
+            commands,
+            called,
+            returned: None,
+            outcome,
+            last,
+        });
         self.operations.len() - 1
     }
 
@@ -347,12 +359,12 @@ impl History {
     /// leases allow.
     pub fn distrust_leases(&mut self) {
         for operation in &mut self.operations {
-            operation.asker.stale |= operation.asker.lease;
+            operation.client_id.stale |= operation.client_id.lease;
         }
     }
 
     /// Returns the ordering domain of `key`. An unsharded cluster has only one.
-    pub fn order_of(&self, key: &str) -> Order {
+    pub fn order_of(&self, key: &str) -> OrderingScope {
         if self.has_shards { shards::order_of(key) } else { None }
     }
 

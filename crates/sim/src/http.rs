@@ -1,6 +1,6 @@
 //! Encodes requests and parses responses for the subset of HTTP/1.1 that the simulated clients use.
 
-use crate::resp::Malformed;
+use crate::resp::FrameError;
 
 /// A request, without the headers that every request has.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -63,45 +63,45 @@ impl Reader {
     /// The next response, once it is complete.
     ///
     /// # Errors
-    /// [`Malformed`]; then the connection can't be used any more.
-    pub fn next_response(&mut self) -> Result<Option<Response>, Malformed> {
+    /// [`FrameError`]; then the connection can't be used any more.
+    pub fn next_response(&mut self) -> Result<Option<Response>, FrameError> {
         if self.bytes.len() > RESPONSE_BYTES_MAX {
-            return Err(Malformed);
+            return Err(FrameError);
         }
         let end = self.bytes.windows(4).position(|bytes| bytes == b"\r\n\r\n");
         let Some(end) = end else { return Ok(None) };
         let head = self.bytes.get(..end).and_then(|head| std::str::from_utf8(head).ok());
-        let (mut response, body_bytes) = parse_head(head.ok_or(Malformed)?)?;
+        let (mut response, body_bytes) = parse_head(head.ok_or(FrameError)?)?;
         let body = end + 4..end + 4 + body_bytes;
         let Some(bytes) = self.bytes.get(body.clone()) else { return Ok(None) };
-        response.body = String::from_utf8(bytes.to_vec()).map_err(|_| Malformed)?;
+        response.body = String::from_utf8(bytes.to_vec()).map_err(|_| FrameError)?;
         drop(self.bytes.drain(..body.end));
         Ok(Some(response))
     }
 }
 
 /// A response without its body, and the body's length.
-fn parse_head(head: &str) -> Result<(Response, usize), Malformed> {
+fn parse_head(head: &str) -> Result<(Response, usize), FrameError> {
     let mut lines = head.split("\r\n");
-    let status = lines.next().and_then(|line| line.strip_prefix("HTTP/1.1 ")).ok_or(Malformed)?;
-    let status = status.get(..3).and_then(|code| code.parse().ok()).ok_or(Malformed)?;
+    let status = lines.next().and_then(|line| line.strip_prefix("HTTP/1.1 ")).ok_or(FrameError)?;
+    let status = status.get(..3).and_then(|code| code.parse().ok()).ok_or(FrameError)?;
     let (mut revision, mut body_bytes) = (None, None);
     for line in lines {
-        let (name, value) = line.split_once(':').ok_or(Malformed)?;
+        let (name, value) = line.split_once(':').ok_or(FrameError)?;
         let value = value.trim();
         match name.to_ascii_lowercase().as_str() {
             "etag" => {
                 let tag = value.strip_prefix('"').and_then(|tag| tag.strip_suffix('"'));
-                revision = Some(tag.and_then(|tag| tag.parse().ok()).ok_or(Malformed)?);
+                revision = Some(tag.and_then(|tag| tag.parse().ok()).ok_or(FrameError)?);
             }
-            "content-length" => body_bytes = Some(value.parse().map_err(|_| Malformed)?),
+            "content-length" => body_bytes = Some(value.parse().map_err(|_| FrameError)?),
             // The simulated clients never request a response that is streamed without a length.
-            "transfer-encoding" => return Err(Malformed),
+            "transfer-encoding" => return Err(FrameError),
             _ => {}
         }
     }
     let bodiless = matches!(status, 204 | 304);
-    let body_bytes = if bodiless { 0 } else { body_bytes.ok_or(Malformed)? };
+    let body_bytes = if bodiless { 0 } else { body_bytes.ok_or(FrameError)? };
     Ok((Response { status, revision, body: String::new() }, body_bytes))
 }
 
@@ -136,7 +136,7 @@ mod tests {
         {
             let mut reader = Reader::default();
             reader.feed(bytes.as_bytes());
-            assert_eq!(reader.next_response(), Err(Malformed), "{bytes:?}");
+            assert_eq!(reader.next_response(), Err(FrameError), "{bytes:?}");
         }
     }
 }

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use std::fmt;
 use std::rc::Rc;
 
-use crate::history::{Key, Moment};
+use crate::history::{EventTime, Key};
 use crate::resp::Frame;
 use crate::world::SimTime;
 
@@ -43,7 +43,7 @@ impl fmt::Display for Token {
 
 /// The kind of data structure that holds the tokens.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Shape {
+pub enum ContainerKind {
     /// A list that only grows, and so reveals the order of its writes.
     Log,
     /// A stream that only grows. One consumer group delivers its entries.
@@ -66,7 +66,7 @@ pub struct Container {
     /// The name of the key or channel.
     pub name: Key,
     /// The kind of data structure.
-    pub shape: Shape,
+    pub shape: ContainerKind,
 }
 
 /// What a request does to a container, and what its reply reveals.
@@ -183,9 +183,9 @@ pub struct Record {
     /// The connection.
     pub route: Route,
     /// When the request was sent.
-    pub sent: Moment,
+    pub sent: EventTime,
     /// When the client received the reply or gave up.
-    pub answered: Option<Moment>,
+    pub answered: Option<EventTime>,
     /// The outcome, which is unknown until the reply arrives.
     pub answer: Answer,
     /// The client sent a write on the same connection before it had the reply to this request.
@@ -224,7 +224,7 @@ impl fmt::Display for Record {
 
 /// All requests of the swarm, in the order in which they were sent.
 #[derive(Clone, Debug, Default)]
-pub struct Ledger {
+pub struct RequestLog {
     /// The requests.
     pub records: Vec<Record>,
     tokens: u64,
@@ -232,7 +232,7 @@ pub struct Ledger {
     claimed: BTreeSet<String>,
 }
 
-impl Ledger {
+impl RequestLog {
     /// Returns a new token.
     pub fn token(&mut self) -> Token {
         self.tokens += 1;
@@ -244,9 +244,9 @@ impl Ledger {
         self.claimed.insert(task)
     }
 
-    fn moment(&mut self, at: SimTime) -> Moment {
+    fn moment(&mut self, at: SimTime) -> EventTime {
         self.moments += 1;
-        Moment { order: self.moments, at }
+        EventTime { order: self.moments, at }
     }
 
     /// Records that a client sends `request`. Returns the index of the record.

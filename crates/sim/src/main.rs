@@ -8,10 +8,10 @@ use std::time::Duration;
 use quorate_sim::campaign::{Campaign, Outcome, Summary};
 use quorate_sim::client::swarm::Families;
 use quorate_sim::coverage;
-use quorate_sim::setup::Disks;
-use quorate_sim::shrink::Cut;
+use quorate_sim::setup::Durability;
+use quorate_sim::shrink::Reduction;
 use quorate_sim::toy::Defect;
-use quorate_sim::world::Recording;
+use quorate_sim::world::TraceMode;
 
 const USAGE: &str = "\
 usage: quorate-sim [--seed N | --seeds A..B | --hours H [--from A]] [option ...]
@@ -39,7 +39,7 @@ usage: quorate-sim [--seed N | --seeds A..B | --hours H [--from A]] [option ...]
                   torn-blocks, stays-down
 ";
 
-enum Reading {
+enum OutputMode {
     Story,
     Trace,
 }
@@ -48,7 +48,7 @@ struct Arguments {
     seeds: std::ops::Range<u64>,
     hours: Option<f64>,
     jobs: usize,
-    one: Option<Reading>,
+    one: Option<OutputMode>,
     covered: bool,
     campaign: Campaign,
 }
@@ -65,7 +65,7 @@ fn parse(mut words: impl Iterator<Item = String>) -> Option<Arguments> {
             "--seed" => {
                 let seed = words.next()?.parse().ok()?;
                 arguments.seeds = seed..seed + 1;
-                arguments.one = Some(Reading::Story);
+                arguments.one = Some(OutputMode::Story);
             }
             "--seeds" => {
                 let range = words.next()?;
@@ -77,18 +77,18 @@ fn parse(mut words: impl Iterator<Item = String>) -> Option<Arguments> {
             "--jobs" => arguments.jobs = words.next()?.parse().ok()?,
             "--trace" => traced = true,
             "--twice" => campaign.twice = true,
-            "--cut" => campaign.cut = Some(Cut::parse(&words.next()?)?),
+            "--cut" => campaign.cut = Some(Reduction::parse(&words.next()?)?),
             "--no-shrink" => campaign.shrinks = false,
             "--covered" => arguments.covered = true,
             "--profile" => campaign.profile = Some(words.next()?),
             "--families" => campaign.families = Some(Families::parse(&words.next()?)?),
-            "--lying-disks" => campaign.disks = Disks::Lying,
+            "--lying-disks" => campaign.disks = Durability::Lying,
             "--toy" => campaign.toy = Some(Defect::named(&words.next()?)?),
             _ => return None,
         }
     }
     if traced {
-        arguments.one = arguments.one.map(|_| Reading::Trace);
+        arguments.one = arguments.one.map(|_| OutputMode::Trace);
     }
     if arguments.hours.is_some() {
         arguments.seeds.end = u64::MAX;
@@ -110,17 +110,17 @@ fn main() -> io::Result<ExitCode> {
     Ok(if good { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
-fn run_one(out: &mut impl Write, arguments: &Arguments, reading: &Reading) -> io::Result<bool> {
+fn run_one(out: &mut impl Write, arguments: &Arguments, reading: &OutputMode) -> io::Result<bool> {
     let recording = match reading {
-        Reading::Story => Recording::Story,
-        Reading::Trace => Recording::Text,
+        OutputMode::Story => TraceMode::Story,
+        OutputMode::Trace => TraceMode::Text,
     };
     let seed = arguments.seeds.start;
     let Some((outcome, report)) = arguments.campaign.run(seed, recording) else { return Ok(false) };
     out.write_all(report.text.as_bytes())?;
-    let (digest, steps, tally) = (outcome.digest, outcome.steps, &outcome.tally);
+    let (digest, steps, fault_counts) = (outcome.digest, outcome.steps, &outcome.fault_counts);
     writeln!(out, "seed {seed}: digest {digest:016x}, {steps} steps, {}", outcome.setup)?;
-    writeln!(out, "faults: {tally}")?;
+    writeln!(out, "faults: {fault_counts}")?;
     describe(out, &arguments.campaign, &outcome)?;
     Ok(outcome.violations.is_empty())
 }
@@ -187,7 +187,7 @@ mod tests {
 
     #[test]
     fn printed_command_reproduces_the_seed() {
-        let cut = Cut { faults: vec![0, 2], nodes: 3, sessions: 2, ..Cut::default() };
+        let cut = Reduction { faults: vec![0, 2], nodes: 3, sessions: 2, ..Reduction::default() };
         let profile =
             |name: &str| Campaign { profile: Some(name.to_owned()), ..Campaign::default() };
         let toy = Some(Defect::LazySync);
@@ -195,7 +195,7 @@ mod tests {
             Campaign::default(),
             Campaign { shrinks: true, failed_max: 1, ..profile("members") },
             Campaign { twice: true, ..profile("power") },
-            Campaign { disks: Disks::Lying, cut: Some(cut), ..profile("lease") },
+            Campaign { disks: Durability::Lying, cut: Some(cut), ..profile("lease") },
             Campaign { toy, ..Campaign::default() },
             Campaign { families: Families::parse("scripts,bulk"), ..profile("power") },
             Campaign { families: Families::parse("none"), ..Campaign::default() },
@@ -232,7 +232,7 @@ mod tests {
         let [small, whole] = &*again else { panic!("not a smaller one and the whole: {text}") };
         assert!(small.campaign.cut.is_some() && whole.campaign.cut.is_none());
         for it in [small, whole] {
-            let ran = it.campaign.run(it.seeds.start, Recording::Digest).expect("a profile");
+            let ran = it.campaign.run(it.seeds.start, TraceMode::Digest).expect("a profile");
             assert!(!ran.0.violations.is_empty(), "{text}");
         }
     }

@@ -27,16 +27,16 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use self::process::Process;
 use crate::check::whole;
-use crate::cluster::{self, Boot, NodeSpec};
-use crate::engines::WaitingFactory;
+use crate::cluster::{self, BootFn, NodeSpec};
+use crate::engines::SimEngineFactory;
 use crate::observe::MemberObserver;
 use crate::resp::{Frame, Reader, encode};
 
 /// Called for each node that starts.
-type Started = dyn Fn(&NodeSpec, &Node);
+type StartHook = dyn Fn(&NodeSpec, &Node);
 
 /// Returns the entry point of a real node with the default simulation settings.
-pub fn boot() -> Rc<Boot> {
+pub fn boot() -> Rc<BootFn> {
     boot_with(|_| (), |_, _| (), |_, _| ())
 }
 
@@ -52,8 +52,8 @@ pub fn boot_with(
     look: impl Fn(&mut NodeSpec) + 'static,
     adjust: impl Fn(&NodeSpec, &mut Config) + 'static,
     started: impl Fn(&NodeSpec, &Node) + 'static,
-) -> Rc<Boot> {
-    let started: Rc<Started> = Rc::new(started);
+) -> Rc<BootFn> {
+    let started: Rc<StartHook> = Rc::new(started);
     Rc::new(move |mut spec| -> Task {
         look(&mut spec);
         let mut config = config(&spec);
@@ -77,7 +77,7 @@ fn config(spec: &NodeSpec) -> Config {
     // Enable an I/O thread on one node only, so that clients are tested both with and without one.
     config.io_threads = usize::from(spec.number == 2);
     if spec.engine == EngineKind::Disk {
-        config.cellar = Arc::new(WaitingFactory::new(Arc::clone(&spec.env.disk)));
+        config.cellar = Arc::new(SimEngineFactory::new(Arc::clone(&spec.env.disk)));
     }
     let others = spec.members.iter().filter(|member| member.number != spec.number);
     config.entrance = match spec.entrance {
@@ -102,7 +102,7 @@ fn config(spec: &NodeSpec) -> Config {
 }
 
 /// Runs the node until it stops permanently, which ends the process.
-async fn live(spec: NodeSpec, mut config: Config, started: Rc<Started>) {
+async fn live(spec: NodeSpec, mut config: Config, started: Rc<StartHook>) {
     let env = spec.env.clone();
     let may_have_shards = config.sharding != NodeShardingRole::Unsupported;
     let process = may_have_shards.then(|| Process::begin(&spec, &mut config));

@@ -18,18 +18,18 @@ use quorate_node::shards::Layout;
 use tokio::sync::oneshot;
 
 pub use self::seat::MemberObserver;
-use crate::check::bootstrap::Numbers;
-use crate::check::completeness::Committed;
+use crate::check::bootstrap::UsedNodeIds;
+use crate::check::completeness::CommittedLog;
 use crate::check::election::Elections;
-use crate::check::following::{self, Copied};
+use crate::check::following::{self, CopiedConfig};
 use crate::check::log_matching::Logs;
-use crate::check::machine::Machines;
+use crate::check::machine::StateReports;
 use crate::check::removals::Removals;
 use crate::check::splits::{self, Owners};
 use crate::check::violation::Violation;
-use crate::client::versioned::Versioned;
+use crate::client::versioned::SharedState;
 use crate::cluster::DATA_DIR;
-use crate::fault::Moment;
+use crate::fault::TriggerPoint;
 use crate::world::{HostId, World};
 
 /// The maximum number of violations reported per property. Further ones have the same cause.
@@ -37,7 +37,7 @@ const TOLD_MAX: usize = 3;
 
 /// How often all records of a member are hashed for comparison with the other members.
 #[derive(Clone, Copy, Debug, Default)]
-pub enum Hashing {
+pub enum HashFrequency {
     /// Never, for measuring the cost of the product alone.
     Never,
     /// At widely spaced log indexes, for runs with megabytes of data.
@@ -53,7 +53,7 @@ pub enum Hashing {
 #[derive(Default)]
 pub(crate) struct Members {
     pub(crate) running: RefCell<BTreeMap<ShardId, Node>>,
-    /// The group and node ID of each member that has stopped since the last `Watch::look`.
+    /// The group and node ID of each member that has stopped since the last `RunObserver::look`.
     pub(crate) stopped: RefCell<Vec<(ShardId, u64)>>,
     /// The API that the process serves to clients.
     pub(crate) api: RefCell<Option<Rc<dyn Api>>>,
@@ -61,7 +61,7 @@ pub(crate) struct Members {
 
 /// Observes the members of a run.
 #[derive(Default)]
-pub struct Watch {
+pub struct RunObserver {
     /// The checks of each Raft group, created at its first event. An unsharded cluster has one
     /// group.
     groups: RefCell<BTreeMap<ShardId, Checks>>,
@@ -78,7 +78,7 @@ pub struct Watch {
     owners: RefCell<Owners>,
     /// A parent shard that has taken back the slots of a split.
     adopted: Cell<Option<ShardId>>,
-    moments: RefCell<Vec<(HostId, Moment)>>,
+    moments: RefCell<Vec<(HostId, TriggerPoint)>>,
     /// The hosts whose members have loaded a state or installed a snapshot since `take_installs`.
     installs: RefCell<Vec<HostId>>,
     /// Whether a leader was elected since the last call of `take_election`.
@@ -88,9 +88,9 @@ pub struct Watch {
     leased: Cell<u64>,
     most_excess: Cell<u64>,
     most_voters: Cell<usize>,
-    hashing: Cell<Hashing>,
+    hashing: Cell<HashFrequency>,
     /// If this is set, each node that starts runs these clients.
-    pub versioned: OnceCell<Rc<Versioned>>,
+    pub versioned: OnceCell<Rc<SharedState>>,
 }
 
 /// The checks of one Raft group.
@@ -98,32 +98,32 @@ pub struct Watch {
 struct Checks {
     elections: Elections,
     logs: Logs,
-    committed: Committed,
-    machines: Machines,
-    numbers: Numbers,
+    committed: CommittedLog,
+    machines: StateReports,
+    numbers: UsedNodeIds,
     /// In a sharded cluster, the highest applied index. `copied` holds the configuration at that
     /// index.
     newest: u64,
-    copied: Option<Copied>,
+    copied: Option<CopiedConfig>,
     has_foreign: bool,
     /// The number of the split that created the group.
     made_by: Option<u64>,
 }
 
-impl fmt::Debug for Watch {
+impl fmt::Debug for RunObserver {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("RunObserver")
     }
 }
 
-impl Watch {
+impl RunObserver {
     /// Sets how often all records are hashed.
-    pub fn set_hashing(&self, hashing: Hashing) {
+    pub fn set_hashing(&self, hashing: HashFrequency) {
         self.hashing.set(hashing);
     }
 
     /// Returns the protocol steps reached since the last call, with their hosts.
-    pub fn take_moments(&self) -> Vec<(HostId, Moment)> {
+    pub fn take_moments(&self) -> Vec<(HostId, TriggerPoint)> {
         self.moments.take()
     }
 

@@ -27,7 +27,7 @@ const NESTING_MAX: usize = 8;
 
 /// The error for bytes that cannot be the start of a valid frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Malformed;
+pub struct FrameError;
 
 /// Appends a request.
 pub fn encode_request(words: &[&str], into: &mut Vec<u8>) {
@@ -65,10 +65,10 @@ impl Reader {
     /// The next frame, once it is complete.
     ///
     /// # Errors
-    /// [`Malformed`]; then the connection can't be used any more.
-    pub fn next_frame(&mut self) -> Result<Option<Frame>, Malformed> {
+    /// [`FrameError`]; then the connection can't be used any more.
+    pub fn next_frame(&mut self) -> Result<Option<Frame>, FrameError> {
         if self.bytes.len() > FRAME_BYTES_MAX {
-            return Err(Malformed);
+            return Err(FrameError);
         }
         let mut rest = self.bytes.as_slice();
         let frame = parse(&mut rest, NESTING_MAX)?;
@@ -80,19 +80,19 @@ impl Reader {
     }
 }
 
-fn line<'a>(rest: &mut &'a [u8]) -> Result<Option<&'a str>, Malformed> {
+fn line<'a>(rest: &mut &'a [u8]) -> Result<Option<&'a str>, FrameError> {
     let Some(end) = rest.windows(2).position(|pair| pair == b"\r\n") else { return Ok(None) };
     let (line, tail) = rest.split_at(end);
     *rest = tail.get(2..).unwrap_or_default();
-    std::str::from_utf8(line).map(Some).map_err(|_| Malformed)
+    std::str::from_utf8(line).map(Some).map_err(|_| FrameError)
 }
 
 /// `None` when the bytes end before the frame does.
-fn parse(rest: &mut &[u8], nesting: usize) -> Result<Option<Frame>, Malformed> {
+fn parse(rest: &mut &[u8], nesting: usize) -> Result<Option<Frame>, FrameError> {
     let Some(line) = line(rest)? else { return Ok(None) };
-    let number = |text: &str| text.parse::<i64>().map_err(|_| Malformed);
+    let number = |text: &str| text.parse::<i64>().map_err(|_| FrameError);
     let mut characters = line.chars();
-    let (kind, text) = (characters.next().ok_or(Malformed)?, characters.as_str());
+    let (kind, text) = (characters.next().ok_or(FrameError)?, characters.as_str());
     match kind {
         '+' => Ok(Some(Frame::Simple(text.to_owned()))),
         '-' => Ok(Some(Frame::Error(text.to_owned()))),
@@ -100,26 +100,26 @@ fn parse(rest: &mut &[u8], nesting: usize) -> Result<Option<Frame>, Malformed> {
         '_' => Ok(Some(Frame::Nil)),
         '$' | '*' if text == "-1" => Ok(Some(Frame::Nil)),
         '$' => {
-            let len = usize::try_from(number(text)?).map_err(|_| Malformed)?;
+            let len = usize::try_from(number(text)?).map_err(|_| FrameError)?;
             if len > FRAME_BYTES_MAX {
-                return Err(Malformed);
+                return Err(FrameError);
             }
             let Some((bytes, tail)) = rest.split_at_checked(len) else { return Ok(None) };
             let Some((end, tail)) = tail.split_at_checked(2) else { return Ok(None) };
             *rest = tail;
             let text = std::str::from_utf8(bytes).ok().filter(|_| end == b"\r\n");
-            Ok(Some(Frame::Bulk(text.ok_or(Malformed)?.to_owned())))
+            Ok(Some(Frame::Bulk(text.ok_or(FrameError)?.to_owned())))
         }
         '*' | '>' | '%' if nesting > 0 => {
             let count = Some(number(text)?).filter(|count| (0..=ELEMENTS_MAX).contains(count));
             let mut frames = Vec::new();
-            for _ in 0..count.ok_or(Malformed)? * if kind == '%' { 2 } else { 1 } {
+            for _ in 0..count.ok_or(FrameError)? * if kind == '%' { 2 } else { 1 } {
                 let Some(frame) = parse(rest, nesting - 1)? else { return Ok(None) };
                 frames.push(frame);
             }
             Ok(Some(Frame::Array(frames)))
         }
-        _ => Err(Malformed),
+        _ => Err(FrameError),
     }
 }
 
@@ -156,7 +156,7 @@ mod tests {
         for bytes in ["?\r\n", ":x\r\n", "*-2\r\n", "$1\r\nabc", "$99999999999\r\n", "\r\n"] {
             let mut reader = Reader::default();
             reader.feed(bytes.as_bytes());
-            assert_eq!(reader.next_frame(), Err(Malformed), "{bytes:?}");
+            assert_eq!(reader.next_frame(), Err(FrameError), "{bytes:?}");
         }
     }
 }

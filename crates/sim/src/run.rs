@@ -12,26 +12,28 @@ use std::time::Duration;
 use quorate_env::Env;
 use quorate_env::tasks::Task;
 
-use crate::check::judgement::Judgement;
-use crate::check::live::Healing;
+use crate::check::judgement::CheckResult;
+use crate::check::live::RecoveryTimes;
 use crate::check::tokens::{self, Incidents};
-use crate::check::versioned::{self, Clocks};
+use crate::check::versioned::{self, ClockDrift};
 use crate::check::violation::Violation;
 use crate::check::{judge, lifetime, live, panics, quiet, removed, votes, whole};
-use crate::client::operator::{OperatorQueue, Request, Reshaping, Verdict, Vote, operator};
+use crate::client::operator::{
+    LayoutChange, OperatorQueue, Request, RoleChange, Verdict, operator,
+};
 use crate::client::probe::{ProbeTargets, Progress, probe};
-use crate::client::versioned::Versioned;
+use crate::client::versioned::SharedState;
 use crate::client::workload::{TAGS_IN_GROWTH, session};
-use crate::client::{Clients, Trust, shards, swarm, web};
+use crate::client::{Clients, ReadLevel, shards, swarm, web};
 use crate::cluster::Cluster;
-use crate::fault::kind::Tally;
-use crate::fault::{Act, Ambush, Effects, FaultKind, Moment, Plan, Step};
-use crate::growth::{Growth, GrowthProgress};
+use crate::fault::kind::FaultCounts;
+use crate::fault::{Effects, FaultAction, FaultKind, Plan, Step, TriggerPoint, TriggeredFault};
+use crate::growth::{GrowthMode, GrowthProgress};
 use crate::history::History;
-use crate::observe::{Hashing, Watch};
-use crate::setup::{Disks, Leases, Lifetimes, Setup};
+use crate::observe::{HashFrequency, RunObserver};
+use crate::setup::{Durability, ExpiryCheck, LeaseCheck, Setup};
 use crate::shards::tags_of;
-use crate::world::{Chance, Ending, HostId, Kill, Listener, Recording, SimTime, World};
+use crate::world::{ExitReason, HostId, KillMode, Listener, Random, SimTime, TraceMode, World};
 
 /// The time that sessions get after the faults to finish their requests.
 const LAST_REPLIES: Duration = Duration::from_secs(4);
@@ -49,7 +51,7 @@ const WEB_EVERY: u32 = 3;
 const LOOK: Duration = Duration::from_millis(100);
 
 /// Creates the main task of a client that reports its own violations.
-type Main = fn(Clients, Rc<Watch>, Env) -> Task;
+type ClientMain = fn(Clients, Rc<RunObserver>, Env) -> Task;
 
 /// The result of a run.
 #[derive(Clone, Debug)]
@@ -65,11 +67,11 @@ pub struct Report {
     /// The trace, if it was recorded.
     pub text: String,
     /// The result of the checks.
-    pub judgement: Judgement,
+    pub judgement: CheckResult,
     /// How long the cluster took to recover after the faults.
-    pub healing: Healing,
+    pub healing: RecoveryTimes,
     /// How often each kind of fault had an effect.
-    pub tally: Tally,
+    pub fault_counts: FaultCounts,
     /// What the clients have sent and received.
     pub history: History,
     /// Rare branches of the code, and how often they were reached.
@@ -87,16 +89,16 @@ impl Report {
 
 /// The faults in the run of `seed`.
 pub fn plan(seed: u64, setup: &Setup) -> Plan {
-    Plan::draw(&mut Chance::new(seed, "plan"), &setup.profile, &setup.scene())
+    Plan::draw(&mut Random::new(seed, "plan"), &setup.profile, &setup.host_set())
 }
 
 /// Runs `seed`.
-pub fn run(seed: u64, setup: &Setup, recording: Recording) -> Report {
+pub fn run(seed: u64, setup: &Setup, recording: TraceMode) -> Report {
     run_plan(seed, setup, &plan(seed, setup), recording)
 }
 
 /// Runs `seed` with another plan, such as a part of its own, to make a failing run smaller.
-pub fn run_plan(seed: u64, setup: &Setup, plan: &Plan, recording: Recording) -> Report {
+pub fn run_plan(seed: u64, setup: &Setup, plan: &Plan, recording: TraceMode) -> Report {
     let mut world = World::new(seed, recording);
     let logs = world.capture_logs();
     let mut run = Run::new(&mut world, setup, plan);
@@ -108,13 +110,14 @@ pub fn run_plan(seed: u64, setup: &Setup, plan: &Plan, recording: Recording) -> 
     let leased = watch.leased();
     run.effects.gather(run.world, &run.cluster.hosts());
     if let Some(clients) = run.cluster.watch().versioned.get() {
-        let drifts = !setup.lease && run.effects.tally.count(FaultKind::ClockDrift) > 0;
-        let clocks = if drifts { Clocks::Unbounded } else { Clocks::Bounded };
+        let drifts = !setup.lease && run.effects.fault_counts.count(FaultKind::ClockDrift) > 0;
+        let clocks = if drifts { ClockDrift::Unbounded } else { ClockDrift::Bounded };
         run.violations.extend(versioned::check(&clients.record.borrow(), clocks));
     }
     let incidents = run.incidents(setup, plan);
     run.violations.extend(tokens::check(&run.clients.ledger.borrow(), &incidents));
-    let (violations, tally, clients) = (run.violations, run.effects.tally, run.clients);
+    let (violations, fault_counts, clients) =
+        (run.violations, run.effects.fault_counts, run.clients);
     let (mut healing, peace) = (run.healing, run.peace);
     drop(logs);
     // Order matters: drop the world before taking the history, because its sessions share the
@@ -130,21 +133,33 @@ pub fn run_plan(seed: u64, setup: &Setup, plan: &Plan, recording: Recording) -> 
     drop(world);
     let mut history = clients.history.take();
     healing.resumed = live::resumed(&history, peace);
-    if setup.leases == Leases::Distrusted {
+    if setup.leases == LeaseCheck::Distrusted {
         history.distrust_leases();
     }
-    if setup.nodes == 1 && tally.count(FaultKind::ClockJump) > 0 {
+    if setup.nodes == 1 && fault_counts.count(FaultKind::ClockJump) > 0 {
         // A single node that restarts can measure its downtime only with its wall clock. After a
         // clock jump, it may already have forgotten the idempotency keys.
         history.repeats.clear();
     }
     let mut judgement = judge(&history);
     judgement.violations.extend(violations);
-    judgement.violations.extend(whole::check(&tally, &branches));
-    if setup.lifetimes == Lifetimes::Kept {
-        judgement.violations.extend(lifetime::check(&tally, &history));
+    judgement.violations.extend(whole::check(&fault_counts, &branches));
+    if setup.lifetimes == ExpiryCheck::Kept {
+        judgement.violations.extend(lifetime::check(&fault_counts, &history));
     }
-    Report { seed, digest, steps, lines, text, judgement, healing, tally, history, branches, took }
+    Report {
+        seed,
+        digest,
+        steps,
+        lines,
+        text,
+        judgement,
+        healing,
+        fault_counts,
+        history,
+        branches,
+        took,
+    }
 }
 
 struct Run<'a> {
@@ -152,9 +167,9 @@ struct Run<'a> {
     cluster: Cluster,
     clients: Clients,
     client_hosts: Vec<HostId>,
-    office: OperatorQueue,
-    roll: ProbeTargets,
-    healing: Healing,
+    operator_queue: OperatorQueue,
+    probe_targets: ProbeTargets,
+    healing: RecoveryTimes,
     /// When all faults have ended.
     peace: SimTime,
     ends: SimTime,
@@ -163,9 +178,9 @@ struct Run<'a> {
     numbers: usize,
     effects: Effects,
     violations: Vec<Violation>,
-    restarts: Chance,
+    restarts: Random,
     /// The armed faults, each with its index in the plan and its kind.
-    waiting: Vec<(Ambush, (usize, FaultKind))>,
+    waiting: Vec<(TriggeredFault, (usize, FaultKind))>,
     /// Detects the protocol steps that only log messages reveal.
     listener: Listener,
     /// When each host last installed a snapshot.
@@ -185,12 +200,12 @@ impl<'a> Run<'a> {
             .with_tuning(setup.tuning.clone())
             .with_shards(setup.shards);
         if setup.families.heavy_count() > 0 || setup.tuning.memory.is_some() {
-            cluster.watch().set_hashing(Hashing::Rarely);
-        } else if world.chance("content").one_in(CONTENT_SEEDS) {
-            cluster.watch().set_hashing(Hashing::Always);
+            cluster.watch().set_hashing(HashFrequency::Rarely);
+        } else if world.random("content").one_in(CONTENT_SEEDS) {
+            cluster.watch().set_hashing(HashFrequency::Always);
         }
         let mut tags = setup.shards;
-        if setup.growth != Growth::None {
+        if setup.growth != GrowthMode::None {
             cluster.allow_growth();
             tags = TAGS_IN_GROWTH;
         }
@@ -200,7 +215,7 @@ impl<'a> Run<'a> {
         world.set_slow_lanes(setup.tuning.slow_lanes.clone());
         clients.padding = "x".repeat(setup.padding).into();
         if setup.versioned {
-            let versioned = || Versioned::new(world.clock(), Rc::clone(&clients.stopping));
+            let versioned = || SharedState::new(world.clock(), Rc::clone(&clients.stopping));
             cluster.watch().versioned.get_or_init(versioned);
         }
         let client_hosts =
@@ -210,8 +225,8 @@ impl<'a> Run<'a> {
         let numbered = steps.into_iter().enumerate();
         let agenda = numbered.map(|(number, (at, step))| ((at, number), step)).collect();
         Self {
-            restarts: world.chance("restarts"),
-            listener: world.listen_for(Moment::LOGGED.map(|(_, words)| words).into()),
+            restarts: world.random("restarts"),
+            listener: world.listen_for(TriggerPoint::LOGGED.map(|(_, words)| words).into()),
             looked: SimTime::ZERO,
             way: GrowthProgress::of(setup.growth),
             numbers,
@@ -219,9 +234,9 @@ impl<'a> Run<'a> {
             cluster,
             clients,
             client_hosts,
-            office: OperatorQueue::default(),
-            roll: ProbeTargets::default(),
-            healing: Healing::default(),
+            operator_queue: OperatorQueue::default(),
+            probe_targets: ProbeTargets::default(),
+            healing: RecoveryTimes::default(),
             peace: plan.ends,
             ends: plan.ends,
             agenda,
@@ -234,14 +249,14 @@ impl<'a> Run<'a> {
     }
 
     fn play(&mut self, setup: &Setup) {
-        if setup.disks == Disks::Lying {
+        if setup.disks == Durability::Lying {
             for host in self.cluster.hosts() {
                 self.world.disk(host).lie_about_syncs();
             }
         }
         if setup.policy && setup.nodes >= 3 {
             self.cluster.give_zones();
-            self.office.order(Request::Policy(setup.nodes));
+            self.operator_queue.order(Request::Policy(setup.nodes));
         }
         if setup.together {
             self.cluster.bootstrap_together();
@@ -249,11 +264,11 @@ impl<'a> Run<'a> {
         self.cluster.start_all(self.world);
         for (host, number) in self.client_hosts.iter().zip(1..=setup.sessions) {
             let clients = self.clients.clone();
-            let trust = match number {
+            let read_level = match number {
                 // The first session always uses the default.
-                _ if number % 3 != 1 && setup.lease => Trust::Lease,
-                _ if number % 4 == 3 && setup.stale => Trust::Nobody,
-                _ => Trust::Quorum,
+                _ if number % 3 != 1 && setup.lease => ReadLevel::Lease,
+                _ if number % 4 == 3 && setup.stale => ReadLevel::Nobody,
+                _ => ReadLevel::Quorum,
             };
             let speaks_http = setup.web && number % WEB_EVERY == 0;
             self.world.start(*host, move |env| {
@@ -261,18 +276,18 @@ impl<'a> Run<'a> {
                     env.tasks.spawn(swarm::session(clients.clone(), env.clone()));
                 }
                 match speaks_http {
-                    true => web::session(clients, number, trust, env),
-                    false => session(clients, number, trust, env),
+                    true => web::session(clients, number, read_level, env),
+                    false => session(clients, number, read_level, env),
                 }
             });
         }
         let host = self.world.add_host("op");
-        let office = self.office.clone();
+        let operator_queue = self.operator_queue.clone();
         self.list_members();
-        self.world.start(host, move |env| operator(office, env));
+        self.world.start(host, move |env| operator(operator_queue, env));
         if setup.may_have_shards() {
             for (name, main) in
-                [("admin", shards::administrator as Main), ("pub", shards::publisher)]
+                [("admin", shards::administrator as ClientMain), ("pub", shards::publisher)]
             {
                 let (clients, watch) = (self.clients.clone(), self.cluster.watch());
                 let host = self.world.add_host(name);
@@ -306,18 +321,18 @@ impl<'a> Run<'a> {
             }
             let step = entry.remove();
             self.world.note(None, &format!("{:?}: {:?}", step.kind, step.act));
-            if let Act::FailPowerAfter(host, _) = step.act {
+            if let FaultAction::FailPowerAfter(host, _) = step.act {
                 self.effects.arm(host, step.kind);
             }
             let (act, mut waiting) = (step.act.clone(), Vec::new());
-            if act.carry_out(self.world, &mut self.cluster, &self.office, &mut waiting) {
+            if act.carry_out(self.world, &mut self.cluster, &self.operator_queue, &mut waiting) {
                 self.effects.acted(&step);
             }
-            if let Act::Rest(duration) = step.act {
+            if let FaultAction::Rest(duration) = step.act {
                 self.wait_for_those_who_rest(duration);
             }
             let of = (step.fault, step.kind);
-            self.waiting.extend(waiting.into_iter().map(|ambush| (ambush, of)));
+            self.waiting.extend(waiting.into_iter().map(|triggered_fault| (triggered_fault, of)));
         }
     }
 
@@ -327,15 +342,15 @@ impl<'a> Run<'a> {
         self.clients.now.count(if hours { "a pause of hours" } else { "a pause of minutes" });
         let later = std::mem::take(&mut self.agenda).into_iter();
         self.agenda = later.map(|((at, number), step)| ((at + duration, number), step)).collect();
-        for (ambush, _) in &mut self.waiting {
-            ambush.until = ambush.until + duration;
+        for (triggered_fault, _) in &mut self.waiting {
+            triggered_fault.until = triggered_fault.until + duration;
         }
         self.ends = self.ends + duration;
         self.pass(self.world.now() + duration);
     }
 
     fn hear_operator(&mut self) {
-        while let Some(verdict) = self.office.verdict() {
+        while let Some(verdict) = self.operator_queue.verdict() {
             self.world.note(None, &format!("operator: {verdict:?}"));
             self.effects.decided(&verdict);
             match verdict {
@@ -343,16 +358,16 @@ impl<'a> Run<'a> {
                     self.world.power_off(host);
                     let name = self.cluster.name(host);
                     self.cluster.removed(self.world, host, leaving);
-                    self.office.order(Request::Forget(name));
+                    self.operator_queue.order(Request::Forget(name));
                 }
                 Verdict::Gone(host, leaving) => self.cluster.removed(self.world, host, leaving),
                 Verdict::Succeeded(host) => {
                     self.clients.now.count("a voter's place was taken in one step");
                     self.cluster.succeeded(host);
                 }
-                Verdict::Voted(Vote::Given) => self.clients.now.count("a vote was given"),
-                Verdict::Voted(Vote::Taken) => self.clients.now.count("a vote was taken"),
-                Verdict::Reshaped(Reshaping::Balance) => {
+                Verdict::Voted(RoleChange::Given) => self.clients.now.count("a vote was given"),
+                Verdict::Voted(RoleChange::Taken) => self.clients.now.count("a vote was taken"),
+                Verdict::Reshaped(LayoutChange::Balance) => {
                     self.way.iter_mut().for_each(GrowthProgress::has_balanced);
                 }
                 Verdict::HandedOver | Verdict::Reshaped(_) => {}
@@ -367,26 +382,31 @@ impl<'a> Run<'a> {
         let staying = self.cluster.staying();
         // Toy servers have no voters.
         if self.cluster.watch().has_leaders() {
-            self.office.list_electorate(staying.iter().map(|(name, _)| name.clone()).collect());
+            self.operator_queue
+                .list_electorate(staying.iter().map(|(name, _)| name.clone()).collect());
         }
-        self.roll.list(staying);
-        self.office.list(self.cluster.operator_addresses(), self.cluster.joining());
+        self.probe_targets.list(staying);
+        self.operator_queue.list(self.cluster.operator_addresses(), self.cluster.joining());
     }
 
     /// Triggers the armed faults whose protocol step was reached, and drops those that have
     /// expired.
     fn spring(&mut self) {
         let now = self.world.now();
-        self.waiting.retain(|(ambush, _)| ambush.until > now);
+        self.waiting.retain(|(triggered_fault, _)| triggered_fault.until > now);
         let logged = self.listener.take().into_iter();
-        let logged = logged.filter_map(|(host, words)| Some((host, Moment::of_words(words)?)));
+        let logged =
+            logged.filter_map(|(host, words)| Some((host, TriggerPoint::of_words(words)?)));
         for (host, moment) in self.cluster.watch().take_moments().into_iter().chain(logged) {
-            let is_due = |(ambush, _): &mut (Ambush, _)| ambush.is_due_at(moment);
+            let is_due =
+                |(triggered_fault, _): &mut (TriggeredFault, _)| triggered_fault.is_due_at(moment);
             let due = self.waiting.iter_mut().position(is_due);
-            let Some((ambush, of)) = due.map(|due| self.waiting.remove(due)) else { continue };
-            self.clients.now.count(&ambush.branch());
-            self.world.note(Some(host), &format!("{moment:?}: {:?}", ambush.strike));
-            for (at, act) in ambush.strike(host, now) {
+            let Some((triggered_fault, of)) = due.map(|due| self.waiting.remove(due)) else {
+                continue;
+            };
+            self.clients.now.count(&triggered_fault.branch());
+            self.world.note(Some(host), &format!("{moment:?}: {:?}", triggered_fault.strike));
+            for (at, act) in triggered_fault.strike(host, now) {
                 self.numbers += 1;
                 let step = Step { fault: of.0, kind: of.1, act };
                 self.agenda.insert((at, self.numbers), step);
@@ -419,16 +439,17 @@ impl<'a> Run<'a> {
         }
         while let Some((host, ending)) = self.world.take_ending() {
             self.violations.extend(panics::check(self.world.name(host), &ending));
-            if ending == Ending::Exited {
+            if ending == ExitReason::Exited {
                 self.effects.exited();
-            } else if ending == Ending::PowerFailed {
+            } else if ending == ExitReason::PowerFailed {
                 self.effects.power_failed(host);
             }
             // Restart the process after a delay, as a supervisor or an operator would.
             let least = Duration::from_millis(50);
             let after = self.restarts.duration(least..Duration::from_secs(3));
             self.numbers += 1;
-            let step = Step { fault: usize::MAX, kind: FaultKind::Exit, act: Act::Start(host) };
+            let step =
+                Step { fault: usize::MAX, kind: FaultKind::Exit, act: FaultAction::Start(host) };
             self.agenda.insert((self.world.now() + after, self.numbers), step);
         }
     }
@@ -460,27 +481,28 @@ impl<'a> Run<'a> {
         self.wait(live::AFTER_PEACE - LAST_REPLIES, || false);
         // Requests without an answer by now stay unknown.
         for host in self.client_hosts.clone() {
-            self.world.kill(host, Kill::Process);
+            self.world.kill(host, KillMode::Process);
         }
         let asked = self.world.now();
         // This is the final operator request.
-        self.office.order(Request::CheckVotes);
+        self.operator_queue.order(Request::CheckVotes);
         let host = self.world.add_host("probe");
         let progress = Rc::new(Cell::new(Progress::default()));
-        let (mut clients, roll) = (self.clients.clone(), self.roll.clone());
+        let (mut clients, probe_targets) = (self.clients.clone(), self.probe_targets.clone());
         let (layout, seen) = (self.cluster.watch().layout(), Rc::clone(&progress));
         if let Some(layout) = layout.filter(|layout| layout.map.count() > 0) {
             clients.tags = tags_of(&layout.map).into();
         }
-        self.world.start(host, move |env| probe(clients, roll, env, seen));
-        let (office, roll) = (self.office.clone(), self.roll.clone());
-        let settled = self.wait(live::EVERYTHING, || office.is_idle());
+        self.world.start(host, move |env| probe(clients, probe_targets, env, seen));
+        let (operator_queue, probe_targets) =
+            (self.operator_queue.clone(), self.probe_targets.clone());
+        let settled = self.wait(live::EVERYTHING, || operator_queue.is_idle());
         let orders = settled.then(|| self.world.now());
-        roll.settle();
+        probe_targets.settle();
         let spent = self.world.now() - asked;
         let limit = live::EVERYTHING + self.time_for_more_keys();
         self.wait(limit.saturating_sub(spent), || progress.get().done);
-        self.healing = Healing::new(asked, progress.get(), orders);
+        self.healing = RecoveryTimes::new(asked, progress.get(), orders);
         let is_excused = before.iter().all(|(words, times)| self.world.times_said(words) > *times);
         // In a sharded cluster, the group without a leader may not be the one that got the first
         // write.
@@ -488,9 +510,9 @@ impl<'a> Run<'a> {
         if is_excused && (self.healing.first_write.is_none() || lacks_leader) {
             return;
         }
-        let order = office.current().filter(|_| !settled);
+        let order = operator_queue.current().filter(|_| !settled);
         self.violations.extend(live::check(self.healing, progress.get(), order.as_ref()));
-        self.violations.extend(votes::check(&office.due(), &office.seen()));
+        self.violations.extend(votes::check(&operator_queue.due(), &operator_queue.seen()));
         self.cluster.dismiss_succeeded();
         let gone = self.cluster.gone();
         if !gone.is_empty() {
@@ -504,7 +526,7 @@ impl<'a> Run<'a> {
 
     /// Collects the events of the run that limit a guarantee of the swarm.
     fn incidents(&self, setup: &Setup, plan: &Plan) -> Incidents {
-        let happened = |kind| self.effects.tally.count(kind) > 0;
+        let happened = |kind| self.effects.fault_counts.count(kind) > 0;
         let was_full = happened(FaultKind::FullDisk) || happened(FaultKind::FullDisks);
         let times = |time_of: &dyn Fn(HostId) -> Option<SimTime>| {
             let nodes = self.cluster.addresses().into_iter().zip(self.cluster.hosts());

@@ -5,12 +5,12 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use crate::client::swarm::{Families, Family};
-use crate::cluster::{Boot, Sizes};
-use crate::engines::Engines;
-use crate::fault::{Profile, Scene};
-use crate::growth::Growth;
+use crate::cluster::{BootFn, LogThresholds};
+use crate::engines::EngineMix;
+use crate::fault::{HostSet, Profile};
+use crate::growth::GrowthMode;
 use crate::tuning::Tuning;
-use crate::world::Chance;
+use crate::world::Random;
 
 /// Seeds below this number use no member policy. Planted bugs must be found among those seeds.
 const POLICY_SEEDS_FROM: u64 = 400;
@@ -34,7 +34,7 @@ pub struct Setup {
     /// Whether some sessions use lease reads.
     pub lease: bool,
     /// How lease reads are checked.
-    pub leases: Leases,
+    pub leases: LeaseCheck,
     /// Whether some sessions use stale reads.
     pub stale: bool,
     /// Some sessions use HTTP.
@@ -46,28 +46,28 @@ pub struct Setup {
     /// The initial number of shards. Zero means not sharded.
     pub shards: u16,
     /// Whether shards split and move.
-    pub growth: Growth,
+    pub growth: GrowthMode,
     /// All nodes bootstrap the cluster together. Otherwise they join the first one.
     pub together: bool,
     /// The number of bytes added to each value, so that a torn write loses more data.
     pub padding: usize,
     /// The thresholds for log segments, log compaction and snapshots.
-    pub sizes: Sizes,
+    pub sizes: LogThresholds,
     /// Which nodes keep their data on disk.
-    pub engines: Engines,
+    pub engines: EngineMix,
     /// The faults that may happen.
     pub profile: Profile,
     /// Whether the nodes' disks persist the data that they report as synced.
-    pub disks: Disks,
+    pub disks: Durability,
     /// Whether the expiry times of keys are checked.
-    pub lifetimes: Lifetimes,
+    pub lifetimes: ExpiryCheck,
     /// The entry point of a node process.
-    pub boot: Rc<Boot>,
+    pub boot: Rc<BootFn>,
 }
 
 /// Whether the expiry times of keys are checked.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Lifetimes {
+pub enum ExpiryCheck {
     /// Keys must expire on time, to the millisecond.
     #[default]
     Kept,
@@ -78,7 +78,7 @@ pub enum Lifetimes {
 
 /// How lease reads are checked.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Leases {
+pub enum LeaseCheck {
     /// Lease reads must be linearizable. Either all clocks stay within the drift limit, or the run
     /// is a negative control that must fail.
     #[default]
@@ -90,7 +90,7 @@ pub enum Leases {
 
 /// Whether synced data is durable.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Disks {
+pub enum Durability {
     /// Synced data is durable.
     #[default]
     Honest,
@@ -101,7 +101,7 @@ pub enum Disks {
 
 impl Setup {
     /// Creates a setup with three nodes, five sessions, and the faults of the profile `first`.
-    pub fn new(boot: Rc<Boot>) -> Self {
+    pub fn new(boot: Rc<BootFn>) -> Self {
         Self {
             nodes: 3,
             spares: 0,
@@ -109,30 +109,30 @@ impl Setup {
             families: Families::default(),
             tuning: Tuning::default(),
             lease: false,
-            leases: Leases::Judged,
+            leases: LeaseCheck::Judged,
             stale: false,
             web: false,
             versioned: false,
             policy: false,
             shards: 0,
-            growth: Growth::None,
+            growth: GrowthMode::None,
             together: false,
             padding: 0,
-            sizes: Sizes::default(),
-            engines: Engines::Memory,
+            sizes: LogThresholds::default(),
+            engines: EngineMix::Memory,
             profile: Profile::first(),
-            disks: Disks::Honest,
-            lifetimes: Lifetimes::Kept,
+            disks: Durability::Honest,
+            lifetimes: ExpiryCheck::Kept,
             boot,
         }
     }
 
     /// The cluster of `seed`: the number of nodes, the sizes, and how its clients read.
-    pub fn drawn(seed: u64, boot: Rc<Boot>) -> Self {
-        let has_shards = seed >= SHARDS_SEEDS_FROM && Chance::new(seed, "has shards").one_in(3);
+    pub fn drawn(seed: u64, boot: Rc<BootFn>) -> Self {
+        let has_shards = seed >= SHARDS_SEEDS_FROM && Random::new(seed, "has shards").one_in(3);
         let drawn = Self::without_shards(seed, boot);
         let drawn = if has_shards { drawn.with_shards(seed) } else { drawn };
-        let grows = seed >= SHARDS_SEEDS_FROM && Chance::new(seed, "grows").one_in(3);
+        let grows = seed >= SHARDS_SEEDS_FROM && Random::new(seed, "grows").one_in(3);
         if grows { drawn.with_growth(seed) } else { drawn }
     }
 
@@ -144,9 +144,9 @@ impl Setup {
         // Five nodes need a policy: without one, a balance gives each shard three voters, and two
         // of the five disks may be corrupted.
         let policy = self.policy || nodes > 3;
-        let spares = Chance::new(seed, "growth").within(1..4);
+        let spares = Random::new(seed, "growth").within(1..4);
         Self {
-            growth: Growth::Drawn,
+            growth: GrowthMode::Drawn,
             profile: profile.with_growth(),
             nodes,
             policy,
@@ -166,62 +166,63 @@ impl Setup {
         if setup.families.contains(Family::Eviction) {
             // A leader with the disk engine compares the size of its files with the memory limit.
             // Its files exceed such a small limit permanently.
-            setup.engines = Engines::Memory;
-            setup.lifetimes = Lifetimes::Ignored;
+            setup.engines = EngineMix::Memory;
+            setup.lifetimes = ExpiryCheck::Ignored;
         }
         Self { profile: setup.profile.with_swarm(), ..setup }
     }
 
     /// Returns true if the cluster is sharded or may become sharded.
     pub fn may_have_shards(&self) -> bool {
-        self.shards > 0 || self.growth != Growth::None
+        self.shards > 0 || self.growth != GrowthMode::None
     }
 
     /// Adds shards to this setup, along with the faults that need them.
     #[must_use]
     pub fn with_shards(self, seed: u64) -> Self {
-        let mut chance = Chance::new(seed, "shards");
+        let mut random = Random::new(seed, "shards");
         // The time of a run grows with the number of members.
         let counts: &[u16] = if self.nodes > 5 { &[2] } else { &[1, 2, 2, 3, 4] };
-        let shards = chance.pick(counts).copied().unwrap_or(2);
+        let shards = random.pick(counts).copied().unwrap_or(2);
         let mut profile = self.profile.with_shards();
         // Give the shards time to adopt the root group's voters. Until then, corruption could hit a
         // majority of a shard.
         profile.calm += Duration::from_secs(2);
-        Self { shards, together: chance.one_in(2), profile, ..self }
+        Self { shards, together: random.one_in(2), profile, ..self }
     }
 
     /// As [`Setup::drawn`], but never with shards.
-    pub fn without_shards(seed: u64, boot: Rc<Boot>) -> Self {
-        let mut chance = Chance::new(seed, "setup");
-        let nodes = *chance.pick(&[1, 3, 3, 3, 3, 5, 5, 7]).unwrap_or(&3);
-        let lease = chance.one_in(3);
-        let sizes = Sizes {
-            segment_bytes: *chance.pick(&[64, 128, 256]).unwrap_or(&256) * 1024,
-            snapshot_log_bytes: *chance.pick(&[4, 16, 64]).unwrap_or(&64) * 1024,
-            entries_kept: *chance.pick(&[0, 8, 64, 1024]).unwrap_or(&1024),
+    pub fn without_shards(seed: u64, boot: Rc<BootFn>) -> Self {
+        let mut random = Random::new(seed, "setup");
+        let nodes = *random.pick(&[1, 3, 3, 3, 3, 5, 5, 7]).unwrap_or(&3);
+        let lease = random.one_in(3);
+        let sizes = LogThresholds {
+            segment_bytes: *random.pick(&[64, 128, 256]).unwrap_or(&256) * 1024,
+            snapshot_log_bytes: *random.pick(&[4, 16, 64]).unwrap_or(&64) * 1024,
+            entries_kept: *random.pick(&[0, 8, 64, 1024]).unwrap_or(&1024),
         };
-        let odd = chance.one_in(2);
-        let (memory, mixed, disk) = (Engines::Memory, Engines::Mixed { odd }, Engines::Disk);
-        let engines = *chance.pick(&[memory, memory, mixed, disk]).unwrap_or(&memory);
+        let odd = random.one_in(2);
+        let (memory, mixed, disk) = (EngineMix::Memory, EngineMix::Mixed { odd }, EngineMix::Disk);
+        let engines = *random.pick(&[memory, memory, mixed, disk]).unwrap_or(&memory);
         let drawn = Self {
             nodes,
-            spares: chance.below(3),
-            sessions: u32::try_from(chance.within(4..10)).unwrap_or(5),
+            spares: random.below(3),
+            sessions: u32::try_from(random.within(4..10)).unwrap_or(5),
             lease,
-            stale: chance.one_in(3),
+            stale: random.one_in(3),
             web: true,
-            versioned: Chance::new(seed, "versioned").one_in(3),
-            policy: seed >= POLICY_SEEDS_FROM && Chance::new(seed, "policy").one_in(3),
-            padding: *chance.pick(&[0, 0, 0, 0, 800]).unwrap_or(&0),
+            versioned: Random::new(seed, "versioned").one_in(3),
+            policy: seed >= POLICY_SEEDS_FROM && Random::new(seed, "policy").one_in(3),
+            padding: *random.pick(&[0, 0, 0, 0, 800]).unwrap_or(&0),
             sizes,
             engines,
             ..Self::new(boot)
         };
         // Reads that depend on no clock must be right even when other sessions use leases and the
         // clocks are wrong.
-        let leases = if lease && chance.one_in(3) { Leases::Distrusted } else { Leases::Judged };
-        let within = lease && leases == Leases::Judged;
+        let leases =
+            if lease && random.one_in(3) { LeaseCheck::Distrusted } else { LeaseCheck::Judged };
+        let within = lease && leases == LeaseCheck::Judged;
         let mut profile = if within { Profile::all().within_lease() } else { Profile::all() };
         // The nodes join one after the other.
         profile.calm = Duration::from_secs(2 + nodes);
@@ -230,9 +231,9 @@ impl Setup {
 
     /// Returns the hosts of the run. Their IDs are correct only if the cluster was added to the
     /// world first.
-    pub fn scene(&self) -> Scene {
-        let scene = Scene::new(self.nodes, self.spares, self.sessions.into(), self.lease);
-        Scene { shards: self.shards, growth: self.growth, ..scene }
+    pub fn host_set(&self) -> HostSet {
+        let host_set = HostSet::new(self.nodes, self.spares, self.sessions.into(), self.lease);
+        HostSet { shards: self.shards, growth: self.growth, ..host_set }
     }
 }
 
@@ -246,14 +247,14 @@ impl fmt::Debug for Setup {
             self.sessions,
             match (self.lease, self.leases) {
                 (false, _) => "",
-                (true, Leases::Judged) => ", leases",
-                (true, Leases::Distrusted) => ", leases beyond their bound",
+                (true, LeaseCheck::Judged) => ", leases",
+                (true, LeaseCheck::Distrusted) => ", leases beyond their bound",
             },
             if self.stale { ", stale reads" } else { "" },
             if self.versioned { ", versioned keys" } else { "" },
             if self.policy { ", a policy" } else { "" },
             if self.shards > 0 { format!(", {} shards", self.shards) } else { String::new() },
-            if self.growth == Growth::None { "" } else { ", growing" },
+            if self.growth == GrowthMode::None { "" } else { ", growing" },
             if self.together { ", bootstrapped together" } else { "" },
             self.sizes,
             self.engines

@@ -43,9 +43,9 @@ pub fn database(key: &str) -> u8 {
 
 /// Identifies a set of keys whose commands are totally ordered: one slot of database 0, or all
 /// other databases (`None`).
-pub type Order = Option<u16>;
+pub type OrderingScope = Option<u16>;
 
 /// Returns the ordering domain of `key` in a sharded cluster.
-pub fn order_of(key: &str) -> Order {
+pub fn order_of(key: &str) -> OrderingScope {
     (database(key) == 0).then(|| slot(key.as_bytes()))
 }

@@ -8,10 +8,10 @@
 use std::fmt::Write as _;
 use std::time::Duration;
 
-use crate::fault::{Act, Plan};
+use crate::fault::{FaultAction, Plan};
 use crate::run::run_plan;
 use crate::setup::Setup;
-use crate::world::{HostId, Recording, SimTime};
+use crate::world::{HostId, SimTime, TraceMode};
 
 /// The maximum number of runs for shrinking one seed.
 const RUNS_MAX: u32 = 160;
@@ -20,7 +20,7 @@ const CLOSE: Duration = Duration::from_millis(250);
 
 /// The part of a seed's plan and cluster that is kept.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Cut {
+pub struct Reduction {
     /// The plan indexes of the faults to keep.
     pub faults: Vec<usize>,
     /// The number of nodes to keep.
@@ -33,7 +33,7 @@ pub struct Cut {
     pub without: Vec<(usize, usize)>,
 }
 
-impl Cut {
+impl Reduction {
     /// Keeps everything.
     pub fn nothing(setup: &Setup, plan: &Plan) -> Self {
         let faults = (0..plan.faults.len()).collect();
@@ -83,7 +83,7 @@ impl Cut {
         plan.faults.retain_mut(|fault| {
             let this = number;
             number += 1;
-            let there = |act: &Act| act.hosts().iter().all(|it| *it <= last);
+            let there = |act: &FaultAction| act.hosts().iter().all(|it| *it <= last);
             if !self.faults.contains(&this) || fewer && !fault.acts.iter().all(|(_, it)| there(it))
             {
                 return false;
@@ -92,7 +92,7 @@ impl Cut {
             fault.acts.retain_mut(|(at, act)| {
                 let left_out = self.without.contains(&(this, place));
                 place += 1;
-                if let Act::Cut(links) | Act::Heal(links) = act {
+                if let FaultAction::Cut(links) | FaultAction::Heal(links) = act {
                     links.retain(|(from, to)| *from <= last && *to <= last);
                 }
                 !left_out && *at < plan.ends
@@ -103,7 +103,7 @@ impl Cut {
     }
 }
 
-impl std::fmt::Display for Cut {
+impl std::fmt::Display for Reduction {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let faults: Vec<String> = self.faults.iter().map(ToString::to_string).collect();
         write!(f, "{}/{}/{}", faults.join(","), self.nodes, self.sessions)?;
@@ -117,24 +117,24 @@ impl std::fmt::Display for Cut {
     }
 }
 
-struct Search<'a> {
+struct Shrinker<'a> {
     seed: u64,
     setup: &'a Setup,
     plan: &'a Plan,
     properties: Vec<&'static str>,
     runs: u32,
-    best: Cut,
+    best: Reduction,
 }
 
-impl Search<'_> {
+impl Shrinker<'_> {
     /// Runs `cut`, and keeps it as the best result if it violates one of the same properties.
-    fn still_fails(&mut self, cut: Cut) -> bool {
+    fn still_fails(&mut self, cut: Reduction) -> bool {
         if self.runs == RUNS_MAX {
             return false;
         }
         self.runs += 1;
         let (setup, plan) = cut.apply(self.setup.clone(), self.plan.clone());
-        let report = run_plan(self.seed, &setup, &plan, Recording::Digest);
+        let report = run_plan(self.seed, &setup, &plan, TraceMode::Digest);
         let mut broken = report.judgement.violations.iter();
         let fails = broken.any(|violation| self.properties.contains(&violation.property));
         if fails {
@@ -166,7 +166,7 @@ impl Search<'_> {
         while most - least > CLOSE && self.runs < RUNS_MAX {
             let middle = least + (most - least) / 2;
             let ends_ms = Some(middle.as_micros() / 1_000);
-            if self.still_fails(Cut { ends_ms, ..self.best.clone() }) {
+            if self.still_fails(Reduction { ends_ms, ..self.best.clone() }) {
                 most = middle;
             } else {
                 least = middle;
@@ -190,12 +190,13 @@ impl Search<'_> {
 
     fn smaller_cluster(&mut self) {
         while self.best.sessions > 1
-            && self.still_fails(Cut { sessions: self.best.sessions - 1, ..self.best.clone() })
+            && self.still_fails(Reduction { sessions: self.best.sessions - 1, ..self.best.clone() })
         {
         }
         while self.best.nodes > 1
-            && self.still_fails(Cut { nodes: self.best.nodes - 1, ..self.best.clone() })
-        {}
+            && self.still_fails(Reduction { nodes: self.best.nodes - 1, ..self.best.clone() })
+        {
+        }
     }
 }
 
@@ -205,9 +206,9 @@ pub fn shrink(
     setup: &Setup,
     plan: &Plan,
     properties: Vec<&'static str>,
-) -> (Cut, String) {
-    let best = Cut::nothing(setup, plan);
-    let mut search = Search { seed, setup, plan, properties, runs: 0, best };
+) -> (Reduction, String) {
+    let best = Reduction::nothing(setup, plan);
+    let mut search = Shrinker { seed, setup, plan, properties, runs: 0, best };
     search.fewer_faults();
     search.smaller_cluster();
     search.shorter_storm();
@@ -215,7 +216,7 @@ pub fn shrink(
     search.fewer_acts();
     let cut = search.best;
     let (small, rest) = cut.apply(setup.clone(), plan.clone());
-    let report = run_plan(seed, &small, &rest, Recording::Digest);
+    let report = run_plan(seed, &small, &rest, TraceMode::Digest);
     let mut text = format!(
         "{} of {} faults are enough, with {small:?}\n",
         rest.faults.len(),
@@ -241,10 +242,16 @@ mod tests {
     #[test]
     fn cut_round_trips_through_its_text_format() {
         for cut in [
-            Cut { faults: vec![1, 7], nodes: 3, sessions: 2, ..Cut::default() },
-            Cut { faults: vec![], nodes: 1, sessions: 1, ..Cut::default() },
-            Cut { faults: vec![2], nodes: 1, sessions: 1, ends_ms: Some(9_250), without: vec![] },
-            Cut {
+            Reduction { faults: vec![1, 7], nodes: 3, sessions: 2, ..Reduction::default() },
+            Reduction { faults: vec![], nodes: 1, sessions: 1, ..Reduction::default() },
+            Reduction {
+                faults: vec![2],
+                nodes: 1,
+                sessions: 1,
+                ends_ms: Some(9_250),
+                without: vec![],
+            },
+            Reduction {
                 faults: vec![2],
                 nodes: 1,
                 sessions: 1,
@@ -252,11 +259,11 @@ mod tests {
                 without: vec![(2, 0), (2, 3)],
             },
         ] {
-            assert_eq!(Cut::parse(&cut.to_string()), Some(cut));
+            assert_eq!(Reduction::parse(&cut.to_string()), Some(cut));
         }
-        assert_eq!(Cut::parse("1,x/3/2"), None);
-        assert_eq!(Cut::parse("1"), None);
-        assert_eq!(Cut::parse("1/3/2/x"), None);
+        assert_eq!(Reduction::parse("1,x/3/2"), None);
+        assert_eq!(Reduction::parse("1"), None);
+        assert_eq!(Reduction::parse("1/3/2/x"), None);
     }
 
     #[test]
@@ -265,21 +272,24 @@ mod tests {
         let at = SimTime::from_ms;
         let links = vec![(HostId(6), HostId(1)), (HostId(9), HostId(1))];
         let faults = vec![
-            Fault { kind: FaultKind::AddNode, acts: vec![(at(1), Act::Enlist(HostId(5)))] },
+            Fault { kind: FaultKind::AddNode, acts: vec![(at(1), FaultAction::Enlist(HostId(5)))] },
             Fault {
                 kind: FaultKind::CutClients,
-                acts: vec![(at(2), Act::Cut(links.clone())), (at(3), Act::Heal(links))],
+                acts: vec![
+                    (at(2), FaultAction::Cut(links.clone())),
+                    (at(3), FaultAction::Heal(links)),
+                ],
             },
         ];
         let plan = Plan { faults, ends: at(100) };
-        let whole = Cut::nothing(&setup, &plan);
-        let cut = Cut { sessions: 1, ends_ms: Some(3), ..whole.clone() };
+        let whole = Reduction::nothing(&setup, &plan);
+        let cut = Reduction { sessions: 1, ends_ms: Some(3), ..whole.clone() };
         let (small, rest) = cut.apply(setup.clone(), plan.clone());
         assert_eq!((small.spares, small.sessions, rest.faults.len()), (2, 1, 2));
         let cut_clients = rest.faults.last().map(|fault| fault.acts.clone());
-        let left = Act::Cut(vec![(HostId(6), HostId(1))]);
+        let left = FaultAction::Cut(vec![(HostId(6), HostId(1))]);
         assert_eq!(cut_clients, Some(vec![(at(2), left)]));
-        let without = Cut { without: vec![(0, 0)], ..whole };
+        let without = Reduction { without: vec![(0, 0)], ..whole };
         assert_eq!(without.apply(setup, plan).1.faults.len(), 1);
     }
 }

@@ -8,7 +8,7 @@ mod store;
 
 use std::rc::Rc;
 
-use crate::cluster::Boot;
+use crate::cluster::BootFn;
 
 /// A deliberate bug in the toy store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -51,7 +51,7 @@ impl Defect {
 }
 
 /// Returns the entry point of a toy node with this defect.
-pub fn boot(defect: Defect) -> Rc<Boot> {
+pub fn boot(defect: Defect) -> Rc<BootFn> {
     Rc::new(move |spec| -> quorate_env::tasks::Task {
         match spec.number {
             1 => Box::pin(server::serve(spec, defect)),

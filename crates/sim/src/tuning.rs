@@ -10,7 +10,7 @@ use quorate_env::{Cipher, Stream};
 use quorate_node::{Config, Secret};
 
 use crate::client::swarm::{Families, Family};
-use crate::world::Chance;
+use crate::world::Random;
 
 /// The worker threads whose jobs keep a speculative execution, a long entry, a staged write or a
 /// read in progress.
@@ -57,14 +57,14 @@ impl Cipher for NullCipher {
 impl Tuning {
     /// Chooses the tuning of `seed` for a run with `families`.
     pub fn drawn(seed: u64, families: &Families) -> Self {
-        let mut chance = Chance::new(seed, "tuning");
+        let mut random = Random::new(seed, "tuning");
         let mut ms = |choices: &[u64]| {
-            chance.pick(choices).filter(|ms| **ms > 0).map(|ms| Duration::from_millis(*ms))
+            random.pick(choices).filter(|ms| **ms > 0).map(|ms| Duration::from_millis(*ms))
         };
         let slow = |lane: &&'static str| Some((*lane, ms(&[0, 20, 200, 200, 1_500])?));
         let slow_lanes = SLOW_LANES.iter().filter_map(slow).collect();
         let (busy_threshold, patience) = (ms(&[0, 0, 100, 700]), ms(&[0, 0, 0, 1_000]));
-        let policy = match chance.below(4) {
+        let policy = match random.below(4) {
             0 => EvictionPolicy::VolatileTtl,
             1 => EvictionPolicy::Volatile(EvictionOrder::Random),
             2 => EvictionPolicy::Volatile(EvictionOrder::Lfu),
@@ -73,7 +73,7 @@ impl Tuning {
         // The keys without a TTL must fit, or the cluster would rightly reject the final writes.
         let megabytes = 2 + families.heavy_count();
         let memory = families.contains(Family::Eviction).then_some((megabytes << 20, policy));
-        Self { slow_lanes, busy_threshold, patience, memory, encrypts: chance.one_in(2) }
+        Self { slow_lanes, busy_threshold, patience, memory, encrypts: random.one_in(2) }
     }
 
     /// Applies the settings to the configuration of a node.

@@ -37,20 +37,20 @@ use quorate_env::{Clock, Env, Mono};
 use self::clock::SimClock;
 pub use self::disk::DiskControl;
 use self::disk::SimDisk;
-use self::executor::{Executor, Polled, panic_message};
-use self::host::Life;
-pub use self::host::{Ending, HostId, Kill, Pause};
+use self::executor::{Executor, PollResult, panic_message};
+use self::host::Incarnation;
+pub use self::host::{ExitReason, HostId, KillMode, Pause};
 use self::lane_queue::LaneQueue;
 use self::lock::lock;
 pub use self::logs::Listener;
-use self::net::{SimNet, WireControl};
-pub use self::rng::Chance;
+use self::net::{NetControl, SimNet};
+pub use self::rng::Random;
 use self::rng::SimRng;
 use self::shared::Shared;
 use self::tasks::{SimTasks, take_spawned};
 pub use self::time::SimTime;
 use self::timeline::Event;
-pub use self::trace::Recording;
+pub use self::trace::TraceMode;
 
 /// The simulated time that each poll takes, so that time advances even in a loop that only yields.
 const POLL_COST: Duration = Duration::from_nanos(500);
@@ -58,7 +58,7 @@ const POLL_COST: Duration = Duration::from_nanos(500);
 /// A handle that reads the true simulated time from inside a task. It is for the clients' history,
 /// not for nodes.
 #[derive(Clone)]
-pub struct Now(Source);
+pub struct TrueClock(Source);
 
 #[derive(Clone)]
 enum Source {
@@ -66,7 +66,7 @@ enum Source {
     Machine { clock: Arc<dyn Clock>, since: Mono },
 }
 
-impl Now {
+impl TrueClock {
     /// Creates a handle that measures real time from this call, for clients of real processes. It
     /// counts no branches and records no trace.
     pub fn of_machine(clock: Arc<dyn Clock>) -> Self {
@@ -105,7 +105,7 @@ impl Now {
     }
 }
 
-impl fmt::Debug for Now {
+impl fmt::Debug for TrueClock {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "TrueClock({})", self.get())
     }
@@ -124,7 +124,7 @@ struct Machine {
     name: String,
     incarnations: u64,
     /// The running process.
-    life: Option<Arc<Life>>,
+    life: Option<Arc<Incarnation>>,
     /// When the last process ended.
     died_at: Option<SimTime>,
     paused: Option<(SimTime, Pause)>,
@@ -134,7 +134,7 @@ struct Machine {
 
 impl Machine {
     fn runs_tasks(&self) -> bool {
-        let is_blocked = |life: &Arc<Life>| life.is_blocked.load(Ordering::Relaxed);
+        let is_blocked = |life: &Arc<Incarnation>| life.is_blocked.load(Ordering::Relaxed);
         self.paused.is_none() && !self.life.as_ref().is_some_and(is_blocked)
     }
 }
@@ -160,7 +160,7 @@ impl fmt::Debug for World {
 
 impl World {
     /// An empty world.
-    pub fn new(seed: u64, recording: Recording) -> Self {
+    pub fn new(seed: u64, recording: TraceMode) -> Self {
         let shared = Arc::new(Shared::new(seed, recording));
         let executor = Executor::new(seed, Arc::clone(&shared.ready));
         Self { shared, executor, machines: BTreeMap::new(), polls: 0, steps: 0, all_polls: 0 }
@@ -197,14 +197,14 @@ impl World {
     }
 
     /// Returns a handle that reads the true simulated time.
-    pub fn clock(&self) -> Now {
-        Now(Source::World(Arc::clone(&self.shared)))
+    pub fn clock(&self) -> TrueClock {
+        TrueClock(Source::World(Arc::clone(&self.shared)))
     }
 
     /// Returns the seed's random number stream for `label`, for the code that controls the
     /// simulation.
-    pub fn chance(&self, label: &str) -> Chance {
-        Chance::new(self.shared.seed, label)
+    pub fn random(&self, label: &str) -> Random {
+        Random::new(self.shared.seed, label)
     }
 
     /// True while a process runs on `host`.
@@ -223,8 +223,8 @@ impl World {
         *lock(&self.shared.slow_lanes) = lanes;
     }
 
-    /// The bytes that were written to each address of [`Now::record_bytes_to`], even if nobody has
-    /// read them.
+    /// The bytes that were written to each address of [`TrueClock::record_bytes_to`], even if
+    /// nobody has read them.
     pub fn take_written(&self) -> BTreeMap<String, Vec<u8>> {
         std::mem::take(&mut *lock(&self.shared.written))
     }
@@ -235,7 +235,7 @@ impl World {
         Some(self.env_of(life))
     }
 
-    fn env_of(&self, life: &Arc<Life>) -> Env {
+    fn env_of(&self, life: &Arc<Incarnation>) -> Env {
         let (shared, life) = (&self.shared, life);
         Env {
             clock: Arc::new(SimClock { shared: Arc::clone(shared), life: Arc::clone(life) }),
@@ -249,10 +249,10 @@ impl World {
     /// Starts a process on `host`. `main` returns its main task. A running process is killed first.
     /// When the main task returns, the process has ended.
     pub fn start(&mut self, host: HostId, main: impl FnOnce(Env) -> Task) {
-        self.kill(host, Kill::Process);
+        self.kill(host, KillMode::Process);
         let Some(machine) = self.machines.get_mut(&host) else { return };
         machine.incarnations += 1;
-        let life = Arc::new(Life::new(host, machine.incarnations));
+        let life = Arc::new(Incarnation::new(host, machine.incarnations));
         machine.life = Some(Arc::clone(&life));
         let timers = {
             let mut clocks = lock(&self.shared.clocks);
@@ -267,14 +267,14 @@ impl World {
         *lock(&self.shared.current) = None;
         match made {
             Ok(task) => self.executor.add(life, task, true),
-            Err(payload) => self.end(&life, Ending::Panicked(panic_message(&*payload))),
+            Err(payload) => self.end(&life, ExitReason::Panicked(panic_message(&*payload))),
         }
         self.take_spawned();
     }
 
     /// Kills the process on `host`, dropping its tasks and the jobs of its worker threads. `how`
-    /// determines how its connections break, and `Kill::Power` also loses unsynced data.
-    pub fn kill(&mut self, host: HostId, how: Kill) {
+    /// determines how its connections break, and `KillMode::Power` also loses unsynced data.
+    pub fn kill(&mut self, host: HostId, how: KillMode) {
         let Some(life) = self.machines.get_mut(&host).and_then(|machine| machine.life.take())
         else {
             return;
@@ -287,20 +287,20 @@ impl World {
     /// lost.
     pub fn power_off(&mut self, host: HostId) {
         if self.is_up(host) {
-            self.kill(host, Kill::Power);
+            self.kill(host, KillMode::Power);
         } else {
             self.shared.power_failed(host);
         }
     }
 
-    fn tear_down(&mut self, life: &Arc<Life>, how: Kill) {
+    fn tear_down(&mut self, life: &Arc<Incarnation>, how: KillMode) {
         life.end();
         let host = life.host;
         if let Some(machine) = self.machines.get_mut(&host) {
             machine.died_at = Some(self.shared.now());
         }
         self.unpause(host);
-        if how == Kill::Power {
+        if how == KillMode::Power {
             self.shared.power_failed(host);
         }
         lock(&self.shared.disks).release_locks(host);
@@ -362,7 +362,7 @@ impl World {
     }
 
     /// Returns the next process that has ended without being killed, and how it ended.
-    pub fn take_ending(&mut self) -> Option<(HostId, Ending)> {
+    pub fn take_ending(&mut self) -> Option<(HostId, ExitReason)> {
         lock(&self.shared.endings).pop_front()
     }
 
@@ -447,9 +447,11 @@ impl World {
         let polled = self.executor.poll(task);
         *lock(&self.shared.current) = None;
         match polled {
-            Polled::Waits | Polled::Done { main: false, .. } => {}
-            Polled::Done { life, main: true } => self.end(&life, Ending::Exited),
-            Polled::Panicked { life, message } => self.end(&life, Ending::Panicked(message)),
+            PollResult::Waits | PollResult::Done { main: false, .. } => {}
+            PollResult::Done { life, main: true } => self.end(&life, ExitReason::Exited),
+            PollResult::Panicked { life, message } => {
+                self.end(&life, ExitReason::Panicked(message))
+            }
         }
         self.take_spawned();
         self.end_powerless(host);
@@ -503,7 +505,7 @@ impl World {
         let done = catch_unwind(AssertUnwindSafe(job));
         *lock(&self.shared.current) = None;
         if let Err(payload) = done {
-            self.end(&lane.life, Ending::Panicked(panic_message(&*payload)));
+            self.end(&lane.life, ExitReason::Panicked(panic_message(&*payload)));
         }
         self.take_spawned();
         self.end_powerless(host);
@@ -513,7 +515,7 @@ impl World {
     }
 
     /// Cleans up after a process that has exited or panicked.
-    fn end(&mut self, life: &Arc<Life>, ending: Ending) {
+    fn end(&mut self, life: &Arc<Incarnation>, ending: ExitReason) {
         if life.is_dead() {
             return;
         }
@@ -522,14 +524,14 @@ impl World {
         if let Some(machine) = self.machines.get_mut(&life.host) {
             machine.life = None;
         }
-        self.tear_down(life, Kill::Process);
+        self.tear_down(life, KillMode::Process);
     }
 
     fn end_spinning(&mut self, host: HostId) {
         self.polls = 0;
         let life = self.machines.get(&host).and_then(|machine| machine.life.clone());
         if let Some(life) = life {
-            self.end(&life, Ending::Panicked("it never waits for anything".to_owned()));
+            self.end(&life, ExitReason::Panicked("it never waits for anything".to_owned()));
         }
     }
 
@@ -541,13 +543,13 @@ impl World {
         }
         let Some(life) = self.machines.get_mut(&host).and_then(|it| it.life.take()) else { return };
         self.shared.event(Some(host), format_args!("ended: power failed"));
-        lock(&self.shared.endings).push_back((host, Ending::PowerFailed));
-        self.tear_down(&life, Kill::Power);
+        lock(&self.shared.endings).push_back((host, ExitReason::PowerFailed));
+        self.tear_down(&life, KillMode::Power);
     }
 
     /// Returns a handle for injecting network faults.
-    pub fn wire(&self) -> WireControl<'_> {
-        WireControl::new(&self.shared)
+    pub fn wire(&self) -> NetControl<'_> {
+        NetControl::new(&self.shared)
     }
 
     /// Returns a handle for inspecting the disk of `host` and injecting faults into it.
@@ -631,7 +633,7 @@ impl Drop for World {
     fn drop(&mut self) {
         let hosts: Vec<HostId> = self.machines.keys().copied().collect();
         for host in hosts {
-            self.kill(host, Kill::Process);
+            self.kill(host, KillMode::Process);
         }
         // Break a reference cycle: events hold worker threads, which hold environments, which hold
         // the world.

@@ -22,11 +22,11 @@ use quorate_sim::fault::Profile;
 use quorate_sim::member::boot;
 use quorate_sim::run::run;
 use quorate_sim::setup::Setup;
-use quorate_sim::world::{Ending, Recording, World};
+use quorate_sim::world::{ExitReason, TraceMode, World};
 
 /// Runs `main` on its own simulated host, and returns how the process ended.
-fn lived(main: impl FnOnce(Env) -> Task) -> Ending {
-    let mut world = World::new(1, Recording::Digest);
+fn lived(main: impl FnOnce(Env) -> Task) -> ExitReason {
+    let mut world = World::new(1, TraceMode::Digest);
     let host = world.add_host("n1");
     world.start(host, main);
     while world.run_for(Duration::from_secs(10)) && world.is_up(host) {}
@@ -58,7 +58,7 @@ fn flipped_bit_in_the_format_of_a_snapshot_is_damage() {
             assert!(matches!(read, Err(SnapshotError::Damage { .. })));
         })
     });
-    assert_eq!(ending, Ending::Exited);
+    assert_eq!(ending, ExitReason::Exited);
 }
 
 /// Passes the next completion of the log to `group`, if there is one.
@@ -116,7 +116,7 @@ fn member_that_got_a_snapshot_and_nothing_else_can_ask_for_votes() {
             assert_eq!(group.role(), GroupRole::Candidate, "nobody answers");
         })
     });
-    assert_eq!(ending, Ending::Exited);
+    assert_eq!(ending, ExitReason::Exited);
 }
 
 /// One of three voters with a new log.
@@ -244,7 +244,7 @@ fn a_removed_leader_handles_acknowledgements_of_later_entries() {
             assert!(!three.group(1).configuration().is_voter(NodeId(1)));
         })
     });
-    assert_eq!(ending, Ending::Exited);
+    assert_eq!(ending, ExitReason::Exited);
 }
 
 /// Most seeds of the first swarm campaign: a member that had just joined checked commands against
@@ -255,7 +255,7 @@ fn a_member_that_has_not_applied_the_cluster_format_answers_loading() {
     let profile = Profile { calm: Duration::ZERO, storm, ..Profile::calm() };
     let families = Families::parse("pipelines").expect("a family");
     let setup = Setup { nodes: 5, sessions: 9, profile, families, ..Setup::new(boot()) };
-    let report = run(0, &setup, Recording::Digest);
+    let report = run(0, &setup, TraceMode::Digest);
     assert_eq!(report.judgement.violations, []);
     let is_loading = |branch: &String| branch.starts_with("LOADING");
     assert!(report.branches.keys().any(is_loading), "no command reached a new member in time");
@@ -265,6 +265,6 @@ fn a_member_that_has_not_applied_the_cluster_format_answers_loading() {
 /// without ever storing another entry, and its clients' writes timed out.
 #[test]
 fn a_node_stops_if_its_log_fails_between_batches() {
-    let (_, report) = Campaign::default().run(276, Recording::Digest).expect("no profile");
+    let (_, report) = Campaign::default().run(276, TraceMode::Digest).expect("no profile");
     assert_eq!(report.judgement.violations, []);
 }

@@ -3,18 +3,18 @@
 
 use quorate_sim::campaign::Campaign;
 use quorate_sim::client::swarm::Family;
-use quorate_sim::engines::Engines;
+use quorate_sim::engines::EngineMix;
 use quorate_sim::fault::{FaultKind, Plan};
 use quorate_sim::member::boot;
 use quorate_sim::run::{plan, run};
 use quorate_sim::setup::Setup;
-use quorate_sim::world::Recording;
+use quorate_sim::world::TraceMode;
 
 #[test]
 fn a_single_real_node_passes_all_checks() {
     let setup = Setup { nodes: 1, ..Setup::new(boot()) };
     for seed in 0..5 {
-        let report = run(seed, &setup, Recording::Digest);
+        let report = run(seed, &setup, TraceMode::Digest);
         assert!(report.is_good(), "seed {seed}: {:#?}", report.judgement.violations);
     }
 }
@@ -22,7 +22,7 @@ fn a_single_real_node_passes_all_checks() {
 #[test]
 fn three_real_nodes_pass_all_checks() {
     for seed in 0..3 {
-        let report = run(seed, &Setup::new(boot()), Recording::Digest);
+        let report = run(seed, &Setup::new(boot()), TraceMode::Digest);
         assert!(report.is_good(), "seed {seed}: {:#?}", report.judgement.violations);
         assert!(report.history.outcomes().0 > 300, "seed {seed}: {:?}", report.history.outcomes());
     }
@@ -31,10 +31,10 @@ fn three_real_nodes_pass_all_checks() {
 #[test]
 fn three_machines_and_one_shard_grow_to_nine_and_twelve_under_faults() {
     let campaign = Campaign { profile: Some("nine".to_owned()), ..Campaign::default() };
-    let (outcome, _) = campaign.run(0, Recording::Digest).expect("a profile");
+    let (outcome, _) = campaign.run(0, TraceMode::Digest).expect("a profile");
     assert_eq!(outcome.violations, [], "{}", campaign.command(0));
     assert!(outcome.branches.contains_key("it ended with 9 machines, 12 shards"));
-    assert!(outcome.tally.total() > 10 && outcome.operations.0 > 300, "{outcome:#?}");
+    assert!(outcome.fault_counts.total() > 10 && outcome.operations.0 > 300, "{outcome:#?}");
 }
 
 fn has(plan: &Plan, kinds: &[FaultKind]) -> bool {
@@ -42,16 +42,16 @@ fn has(plan: &Plan, kinds: &[FaultKind]) -> bool {
 }
 
 /// A predicate that selects the seeds whose setup and plan the test needs.
-type Fits = dyn Fn(&Setup, &Plan) -> bool;
+type SeedFilter = dyn Fn(&Setup, &Plan) -> bool;
 
 #[test]
 fn runs_are_deterministic_for_every_kind_of_setup() {
-    let wanted: [(&str, &Fits); 9] = [
+    let wanted: [(&str, &SeedFilter); 9] = [
         ("one node", &|setup, _| setup.nodes == 1),
         ("five nodes, leases", &|setup, _| setup.nodes == 5 && setup.lease),
         ("seven nodes", &|setup, _| setup.nodes == 7),
         ("damage on disk engines", &|setup, plan| {
-            setup.engines == Engines::Disk
+            setup.engines == EngineMix::Disk
                 && has(plan, &[FaultKind::FlipBit, FaultKind::StrayWrite])
         }),
         ("members that come and go", &|_, plan| {
@@ -75,7 +75,7 @@ fn runs_are_deterministic_for_every_kind_of_setup() {
         let setup = |seed| Campaign::default().setup(seed).expect("no profile is needed");
         let seed = (0..2_000).find(|seed| fits(&setup(*seed), &plan(*seed, &setup(*seed))));
         let seed = seed.unwrap_or_else(|| panic!("{what}: no seed"));
-        let (setup, text) = (setup(seed), Recording::Text);
+        let (setup, text) = (setup(seed), TraceMode::Text);
         assert!(setup.web, "every third session speaks HTTP");
         let (one, two) = (run(seed, &setup, text), run(seed, &setup, text));
         assert_eq!(one.digest, two.digest, "{what}: seed {seed}");

@@ -15,12 +15,12 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use quorate_consensus::planted::PlantedBug;
 use quorate_sim::campaign::{CONTROL, Campaign, Outcome};
 use quorate_sim::client::swarm::Families;
-use quorate_sim::setup::Disks;
-use quorate_sim::world::Recording;
+use quorate_sim::setup::Durability;
+use quorate_sim::world::TraceMode;
 
 /// Where to search for a bug, and what must be found.
 #[derive(Clone, Copy, Debug)]
-struct Place {
+struct BugSearch {
     /// The profile to run. `None` uses all faults, on the clusters that the seeds choose.
     profile: Option<&'static str>,
     /// The command families, as for `--families`. With `None`, each seed chooses its own.
@@ -31,7 +31,7 @@ struct Place {
     properties: &'static [&'static str],
 }
 
-impl Place {
+impl BugSearch {
     /// Searches `seeds` of `profile` with registers and counters alone, which is fastest.
     const fn new(profile: &'static str, seeds: u64, properties: &'static [&'static str]) -> Self {
         Self { profile: Some(profile), families: Some("none"), seeds, properties }
@@ -137,77 +137,79 @@ const PROFILES: &[&str] = &[
 /// The properties whose violation is visible to clients.
 const CLIENTS: &[&str] = &["linearizable", "durable", "honest", "once", "monotonic"];
 
-const fn place(bug: PlantedBug) -> Place {
+const fn place(bug: PlantedBug) -> BugSearch {
     let everywhere =
-        Place { profile: None, families: Some("none"), seeds: 150, properties: CLIENTS };
-    let versioned = Place::new("versioned", 60, &["watch"]);
-    let groups = Place::new("groups", 40, CLIENTS);
+        BugSearch { profile: None, families: Some("none"), seeds: 150, properties: CLIENTS };
+    let versioned = BugSearch::new("versioned", 60, &["watch"]);
+    let groups = BugSearch::new("groups", 40, CLIENTS);
     match bug {
-        PlantedBug::MisroutedWriteApplied => Place { properties: &["ownership"], ..groups },
+        PlantedBug::MisroutedWriteApplied => BugSearch { properties: &["ownership"], ..groups },
         PlantedBug::MisroutedReadAnswered
         | PlantedBug::SetsChangePlaces
         | PlantedBug::PartIsNotApplied => groups,
         PlantedBug::LostShardKeepsInstance => {
-            Place { properties: &["bootstrapped once"], ..groups }
+            BugSearch { properties: &["bootstrapped once"], ..groups }
         }
-        PlantedBug::RemovalIgnoresShards => Place { properties: &["removed last"], ..groups },
-        PlantedBug::ShardsKeepVotes => Place { properties: &["shard votes"], ..groups },
+        PlantedBug::RemovalIgnoresShards => BugSearch { properties: &["removed last"], ..groups },
+        PlantedBug::ShardsKeepVotes => BugSearch { properties: &["shard votes"], ..groups },
         PlantedBug::LeadsStay => {
-            Place { profile: Some("shard-members"), properties: &["leads"], ..groups }
+            BugSearch { profile: Some("shard-members"), properties: &["leads"], ..groups }
         }
         PlantedBug::ForkOneEntryLate => {
-            Place { profile: Some("steps"), properties: &["fork"], ..groups }
+            BugSearch { profile: Some("steps"), properties: &["fork"], ..groups }
         }
-        PlantedBug::AnsweredBeforeCopy => Place { properties: &["every shard"], ..groups },
-        PlantedBug::AnswersOvertake => Place { properties: &["replies"], ..groups },
+        PlantedBug::AnsweredBeforeCopy => BugSearch { properties: &["every shard"], ..groups },
+        PlantedBug::AnswersOvertake => BugSearch { properties: &["replies"], ..groups },
         PlantedBug::WatchSplitsRevisions => versioned,
         PlantedBug::WatchSkipsCompacted => {
-            Place { properties: &["watch", "progress"], ..versioned }
+            BugSearch { properties: &["watch", "progress"], ..versioned }
         }
-        PlantedBug::WatchWithoutBarrier => Place { properties: &["revisions"], ..versioned },
-        PlantedBug::PassWithoutPrevKv => Place { properties: &["previous value"], ..versioned },
+        PlantedBug::WatchWithoutBarrier => BugSearch { properties: &["revisions"], ..versioned },
+        PlantedBug::PassWithoutPrevKv => BugSearch { properties: &["previous value"], ..versioned },
         PlantedBug::ProgressBeforeEvents | PlantedBug::ProgressBelowStart => {
-            Place { properties: &["progress"], ..versioned }
+            BugSearch { properties: &["progress"], ..versioned }
         }
-        PlantedBug::LeaseClockCountsAgain => Place { properties: &["lock"], ..versioned },
-        PlantedBug::LeaseByTicks => Place { profile: Some("lease"), seeds: 300, ..everywhere },
-        PlantedBug::LeaseFromReceiveTimes => Place { profile: Some("answers"), ..everywhere },
+        PlantedBug::LeaseClockCountsAgain => BugSearch { properties: &["lock"], ..versioned },
+        PlantedBug::LeaseByTicks => BugSearch { profile: Some("lease"), seeds: 300, ..everywhere },
+        PlantedBug::LeaseFromReceiveTimes => BugSearch { profile: Some("answers"), ..everywhere },
         PlantedBug::LeaseKeptDuringTransfer => {
-            Place { profile: Some("handover"), seeds: 100, ..everywhere }
+            BugSearch { profile: Some("handover"), seeds: 100, ..everywhere }
         }
         PlantedBug::MembersWithoutJoint => {
-            Place { profile: Some("members"), seeds: 300, ..everywhere }
+            BugSearch { profile: Some("members"), seeds: 300, ..everywhere }
         }
-        PlantedBug::TimeoutIsNotApplied => Place { seeds: 200, ..everywhere },
+        PlantedBug::TimeoutIsNotApplied => BugSearch { seeds: 200, ..everywhere },
         PlantedBug::ReadBeforeOwnTermCommit | PlantedBug::ReadPlacedTooLate => {
-            Place { seeds: 400, ..everywhere }
+            BugSearch { seeds: 400, ..everywhere }
         }
-        PlantedBug::ReadWithoutQuorum => Place { seeds: 200, ..everywhere },
+        PlantedBug::ReadWithoutQuorum => BugSearch { seeds: 200, ..everywhere },
         PlantedBug::VoteNotPersisted => {
-            Place { seeds: 400, properties: &["one vote per term"], ..everywhere }
+            BugSearch { seeds: 400, properties: &["one vote per term"], ..everywhere }
         }
         PlantedBug::TornTailAccepted => {
             let properties = &["log matching", "state machine safety"];
-            Place::new("power", 600, properties)
+            BugSearch::new("power", 600, properties)
         }
         // The log is compacted before a snapshot covers its entries, so after a mere power failure
         // the node reports corruption. Acknowledged data is lost if this happens to a single-node
         // cluster or to all nodes.
-        PlantedBug::LogCutTooEarly => Place::new("cut", 150, &["whole"]),
+        PlantedBug::LogCutTooEarly => BugSearch::new("cut", 150, &["whole"]),
         // An unsynced write is lost only if the power fails on a majority before the sync.
-        PlantedBug::ReplyBeforeFsync => Place { profile: Some("power"), seeds: 60, ..everywhere },
+        PlantedBug::ReplyBeforeFsync => {
+            BugSearch { profile: Some("power"), seeds: 60, ..everywhere }
+        }
         // The leader must hold a draft or run a trial, which registers and counters never cause.
-        PlantedBug::DeposedLeaderForwardsFirst => Place {
+        PlantedBug::DeposedLeaderForwardsFirst => BugSearch {
             families: Some("scripts,queues,pipelines"),
             properties: &["honest", "once", "order"],
             ..everywhere
         },
-        PlantedBug::DoubtIgnored => Place { profile: Some("doubt"), ..everywhere },
+        PlantedBug::DoubtIgnored => BugSearch { profile: Some("doubt"), ..everywhere },
         PlantedBug::TimestampsAhead => {
-            Place { profile: Some("power"), properties: &["lifetime"], ..everywhere }
+            BugSearch { profile: Some("power"), properties: &["lifetime"], ..everywhere }
         }
         PlantedBug::SnapshotOverlays | PlantedBug::SnapshotWithoutIndex => {
-            Place { properties: &["state machine safety"], ..everywhere }
+            BugSearch { properties: &["state machine safety"], ..everywhere }
         }
         _ => everywhere,
     }
@@ -217,7 +219,7 @@ const fn place(bug: PlantedBug) -> Place {
 /// property if the list is empty. Stops at the first such seed unless `all` is set.
 fn search(
     planted: Option<PlantedBug>,
-    place: Place,
+    place: BugSearch,
     all: bool,
     mut hear: impl FnMut(&Outcome, &str),
 ) {
@@ -252,7 +254,7 @@ fn find(bugs: impl IntoIterator<Item = PlantedBug>, all: bool) {
                 println!("{bug:?}: seed {seed} of {}: {line}", place.seeds);
                 // The control: the seed must pass without the bug.
                 let campaign = place.campaign(None);
-                let (without, _) = campaign.run(*seed, Recording::Digest).expect("a profile");
+                let (without, _) = campaign.run(*seed, TraceMode::Digest).expect("a profile");
                 assert!(without.violations.is_empty(), "{seed}: {:#?}", without.violations);
                 found.iter().skip(1).for_each(|(seed, line)| println!("    seed {seed}: {line}"));
             }
@@ -267,7 +269,7 @@ fn find(bugs: impl IntoIterator<Item = PlantedBug>, all: bool) {
 fn pass_without_a_bug(seeds: u64) {
     for profile in PROFILES {
         let mut found = Vec::new();
-        let place = Place { families: None, ..Place::new(profile, seeds, &[]) };
+        let place = BugSearch { families: None, ..BugSearch::new(profile, seeds, &[]) };
         search(None, place, false, |outcome, violation| {
             found.push(format!("seed {} of {profile}: {violation}", outcome.seed));
         });
@@ -286,7 +288,7 @@ fn an_inconsistent_list_and_a_lease_that_ends_early_are_found() {
     for (bug, properties) in
         [(PlantedBug::SnapshotOverlays, &["list"]), (PlantedBug::LeaseClockCountsAgain, &["lease"])]
     {
-        let (place, mut found) = (Place::new("versioned", 60, properties), None);
+        let (place, mut found) = (BugSearch::new("versioned", 60, properties), None);
         search(Some(bug), place, false, |outcome, _| found = Some(outcome.seed));
         println!("{properties:?}: seed {}", found.expect("not found"));
     }
@@ -294,7 +296,7 @@ fn an_inconsistent_list_and_a_lease_that_ends_early_are_found() {
 
 #[test]
 fn a_message_that_comes_before_its_write_is_found() {
-    let place = Place::new("groups", 40, &["messages"]);
+    let place = BugSearch::new("groups", 40, &["messages"]);
     let mut found = None;
     search(Some(PlantedBug::AnswersOvertake), place, false, |outcome, _| {
         found = Some(outcome.seed)
@@ -308,7 +310,7 @@ fn commands_that_go_to_the_wrong_shard_do_no_harm() {
     let (planted, profile) = (Some(PlantedBug::Misroutes), Some("groups".to_owned()));
     let campaign = Campaign { planted, profile, ..Campaign::default() };
     for seed in 0..2 {
-        let (outcome, _) = campaign.run(seed, Recording::Digest).expect("a profile");
+        let (outcome, _) = campaign.run(seed, TraceMode::Digest).expect("a profile");
         assert_eq!(outcome.violations, [], "seed {seed}");
         let refused = outcome.branches.keys().any(|said| said.contains("this member does not"));
         assert!(refused, "seed {seed}: {:#?}", outcome.branches);
@@ -336,7 +338,7 @@ fn every_planted_bug_is_found() {
     let bug = named(&name);
     let Ok(seed) = std::env::var("SEED") else { return find([bug], true) };
     let campaign = place(bug).campaign(Some(bug));
-    let ran = campaign.run(seed.parse().expect("a number"), Recording::Story);
+    let ran = campaign.run(seed.parse().expect("a number"), TraceMode::Story);
     println!("{}", ran.expect("a profile").1.text);
 }
 
@@ -350,7 +352,7 @@ fn without_a_bug_many_seeds_of_every_profile_pass() {
 #[test]
 #[ignore = "minutes: cargo xtask planted"]
 fn clocks_beyond_the_bound_of_leases_are_found() {
-    let place = Place::new(CONTROL, 200, CLIENTS);
+    let place = BugSearch::new(CONTROL, 200, CLIENTS);
     let mut found = BTreeMap::new();
     search(None, place, false, |outcome, violation| {
         let line = violation.lines().next().unwrap_or_default();
@@ -372,10 +374,10 @@ const LYING_SEEDS: u64 = 250;
 #[ignore = "minutes: cargo xtask planted"]
 fn lying_disks_are_found() {
     let profile = Some("power".to_owned());
-    let campaign = Campaign { profile, disks: Disks::Lying, ..Campaign::default() };
+    let campaign = Campaign { profile, disks: Durability::Lying, ..Campaign::default() };
     let mut seen = BTreeSet::new();
     let found = (0..LYING_SEEDS).find(|seed| {
-        let (outcome, _) = campaign.run(*seed, Recording::Digest).expect("a profile");
+        let (outcome, _) = campaign.run(*seed, TraceMode::Digest).expect("a profile");
         seen.extend(outcome.violations.iter().map(|violation| violation.property));
         seen.contains("durable") || seen.contains("linearizable")
     });

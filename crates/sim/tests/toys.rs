@@ -5,16 +5,16 @@ use std::collections::BTreeSet;
 
 use quorate_sim::fault::Profile;
 use quorate_sim::run::{Report, plan, run, run_plan};
-use quorate_sim::setup::{Lifetimes, Setup};
+use quorate_sim::setup::{ExpiryCheck, Setup};
 use quorate_sim::toy::{Defect, boot};
-use quorate_sim::world::Recording;
+use quorate_sim::world::TraceMode;
 
 fn setup(defect: Defect) -> Setup {
-    Setup { lifetimes: Lifetimes::Ignored, ..Setup::new(boot(defect)) }
+    Setup { lifetimes: ExpiryCheck::Ignored, ..Setup::new(boot(defect)) }
 }
 
 fn report(seed: u64, defect: Defect) -> Report {
-    run(seed, &setup(defect), Recording::Digest)
+    run(seed, &setup(defect), TraceMode::Digest)
 }
 
 /// Returns the properties that `defect` violates in any of the first `seeds` seeds.
@@ -38,11 +38,11 @@ fn correct_toy_passes() {
 fn same_seed_produces_the_same_trace() {
     for seed in 0..4 {
         let setup = setup(Defect::None);
-        let (one, two) = (run(seed, &setup, Recording::Text), run(seed, &setup, Recording::Text));
+        let (one, two) = (run(seed, &setup, TraceMode::Text), run(seed, &setup, TraceMode::Text));
         assert!(one.lines > 1000);
         assert_eq!(one.digest, two.digest);
         assert!(one.text == two.text, "seed {seed}: the texts differ");
-        assert_eq!(run(seed, &setup, Recording::Digest).digest, one.digest);
+        assert_eq!(run(seed, &setup, TraceMode::Digest).digest, one.digest);
     }
 }
 
@@ -87,8 +87,8 @@ fn harsh_profile_runs_and_counts_what_it_does() {
     let setup = Setup { profile: Profile::harsh(), ..setup(Defect::None) };
     for seed in 0..5 {
         let (one, two) =
-            (run(seed, &setup, Recording::Digest), run(seed, &setup, Recording::Digest));
-        assert_eq!((one.digest, &one.tally), (two.digest, &two.tally));
+            (run(seed, &setup, TraceMode::Digest), run(seed, &setup, TraceMode::Digest));
+        assert_eq!((one.digest, &one.fault_counts), (two.digest, &two.fault_counts));
     }
 }
 
@@ -97,6 +97,6 @@ fn part_of_a_plan_can_be_run() {
     let setup = setup(Defect::LazySync);
     let mut plan = plan(1, &setup);
     plan.faults.clear();
-    let report = run_plan(1, &setup, &plan, Recording::Digest);
+    let report = run_plan(1, &setup, &plan, TraceMode::Digest);
     assert!(report.is_good(), "without a fault, nobody notices");
 }

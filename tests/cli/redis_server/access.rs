@@ -5,7 +5,7 @@ use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::{TcpListener, TcpStream};
 
 use super::{Service, converse, text};
-use crate::process::{Directory, Node, ask, run, until};
+use crate::process::{Node, TestDir, ask, run, until};
 
 #[test]
 fn the_password_protects_the_data_and_the_saves_and_is_never_shown() {
@@ -112,7 +112,7 @@ fn each_start_applies_the_acl_file_and_keeps_the_users_that_clients_have_created
 
 #[test]
 fn a_password_file_protects_every_protocol_although_the_stored_user_has_nopass() {
-    let root = Directory::new();
+    let root = TestDir::new();
     let (dir, password) = (root.path().join("data"), root.path().join("password"));
     let mut node = Node::start(&dir, &["--bootstrap"]);
     assert_eq!(node.ask("ACL SETUSER default -flushall"), "+OK");
@@ -133,7 +133,7 @@ fn a_password_file_protects_every_protocol_although_the_stored_user_has_nopass()
 
 #[test]
 fn the_most_recent_change_decides_between_the_password_file_and_the_stored_password() {
-    let root = Directory::new();
+    let root = TestDir::new();
     let (dir, file) = (root.path().join("data"), root.path().join("password"));
     let start = |password: &str| {
         fs::write(&file, password).unwrap();

@@ -9,7 +9,7 @@ use std::process::Command;
 use rustix::process::Signal;
 
 use super::Service;
-use crate::process::{Directory, Node, ask, run_command, until};
+use crate::process::{Node, TestDir, ask, run_command, until};
 
 #[test]
 fn saves_replace_the_rdb_file_and_keep_the_original() {
@@ -129,7 +129,7 @@ fn wrong_options_and_a_failed_save_refuse_a_shutdown_unless_it_is_forced() {
 
 #[test]
 fn a_node_that_was_started_with_serve_refuses_shutdown() {
-    let root = Directory::new();
+    let root = TestDir::new();
     let node = Node::start(&root.path().join("data"), &["--bootstrap"]);
     assert!(node.ask("SHUTDOWN").contains("stop a node with SIGTERM"));
 }

@@ -15,7 +15,7 @@ use crate::import::servers::free_port;
 use crate::patience::{LONG, until};
 use crate::tls::file;
 use crate::tool::ChildGuard;
-use crate::wire::{Rule, Wire};
+use crate::wire::{LinkRule, VirtualNet};
 use crate::{alarms, http, quorate, tool};
 
 #[test]
@@ -222,7 +222,7 @@ fn an_isolated_node_rejects_calls_that_need_a_leader_but_serves_serializable_txn
 fn no_session_loses_its_lease_while_a_follower_is_cut_off() {
     const SESSIONS: usize = 24;
     const TTL: Duration = Duration::from_secs(10);
-    let Some(mut wire) = Wire::between(3, crate::seed::get()) else { return };
+    let Some(mut wire) = VirtualNet::between(3, crate::seed::get()) else { return };
     wire.run(|wire| {
         let mut cluster = Cluster::empty(&[]);
         for _ in 0..3 {
@@ -243,8 +243,8 @@ fn no_session_loses_its_lease_while_a_follower_is_cut_off() {
             (held() == SESSIONS).then_some(()).ok_or("no".into())
         });
         for other in (0..3).filter(|node| *node != cut) {
-            wire.set(cut, other, Rule::CUT);
-            wire.set(other, cut, Rule::CUT);
+            wire.set(cut, other, LinkRule::CUT);
+            wire.set(other, cut, LinkRule::CUT);
         }
         let end = Instant::now() + 2 * TTL;
         until("a lease without renewals would have ended", LONG, || {

@@ -67,7 +67,7 @@ pub(super) struct Point {
 }
 
 /// How often each scenario reaches each failpoint.
-pub(super) type Map = BTreeMap<Scenario, BTreeMap<String, u64>>;
+pub(super) type HitCounts = BTreeMap<Scenario, BTreeMap<String, u64>>;
 
 /// Returns a failpoint's name without its last word, which is the position within the operation.
 pub(super) fn operation(point: &str) -> &str {
@@ -77,7 +77,7 @@ pub(super) fn operation(point: &str) -> &str {
 /// Asserts that the operations reached, apart from those in `elsewhere`, are exactly those in
 /// `own`.
 #[track_caller]
-pub(super) fn assert_complete(map: &Map, own: &[&str], elsewhere: &[&str]) {
+pub(super) fn assert_complete(map: &HitCounts, own: &[&str], elsewhere: &[&str]) {
     let reached = map.values().flat_map(BTreeMap::keys).map(|point| operation(point));
     let mut reached: Vec<&str> = reached.filter(|it| !elsewhere.contains(it)).collect();
     reached.sort_unstable();

@@ -4,8 +4,8 @@
 use std::fs;
 
 use super::points::Point;
-use super::walk::{End, FailpointRun, MEDIUM_BYTES};
-use crate::client::{Link, Outcome};
+use super::walk::{FailpointRun, MEDIUM_BYTES, ScenarioEnd};
+use crate::client::{NodeClient, Outcome};
 use crate::cluster::{Cluster, JoinMode};
 use crate::patience::{LONG, say, until};
 
@@ -46,7 +46,7 @@ pub(super) enum Scenario {
 }
 
 impl Scenario {
-    pub(super) fn play(self, walk: &mut FailpointRun, point: Option<&Point>) -> End {
+    pub(super) fn play(self, walk: &mut FailpointRun, point: Option<&Point>) -> ScenarioEnd {
         walk.arm(point);
         match self {
             Self::Bootstrap | Self::Leftovers | Self::HalfBootstrapped => {
@@ -70,7 +70,7 @@ impl Scenario {
                     walk.write_heavily(bytes, HEAVY_BYTES),
                     walk.write_some(20),
                 ];
-                assert_eq!(load, [End::Survived; 3]);
+                assert_eq!(load, [ScenarioEnd::Survived; 3]);
                 walk.arm(point);
                 walk.restart_now();
                 survived(walk, &[FailpointRun::wait_until_it_serves, |walk| walk.write_some(3)])
@@ -114,9 +114,12 @@ impl Scenario {
 }
 
 /// Runs `steps` in order, and stops early if the node dies.
-pub(super) fn survived(walk: &mut FailpointRun, steps: &[fn(&mut FailpointRun) -> End]) -> End {
-    let died = steps.iter().any(|step| step(walk) == End::Died);
-    if died { End::Died } else { End::Survived }
+pub(super) fn survived(
+    walk: &mut FailpointRun,
+    steps: &[fn(&mut FailpointRun) -> ScenarioEnd],
+) -> ScenarioEnd {
+    let died = steps.iter().any(|step| step(walk) == ScenarioEnd::Died);
+    if died { ScenarioEnd::Died } else { ScenarioEnd::Survived }
 }
 
 /// Starts two members, truncates their logs, and then adds a third member as the victim.
@@ -127,7 +130,7 @@ pub(super) fn pair(flags: &[&str]) -> FailpointRun {
     let victim = cluster.add(JoinMode::Join);
     cluster.wait_for_voters(3);
     let mut walk = FailpointRun::of(cluster, victim);
-    assert_eq!(walk.write_some(20), End::Survived);
+    assert_eq!(walk.write_some(20), ScenarioEnd::Survived);
     walk
 }
 
@@ -135,7 +138,7 @@ pub(super) fn pair(flags: &[&str]) -> FailpointRun {
 pub(super) fn leave_behind(cluster: &Cluster) {
     let running = cluster.running();
     let end = cluster.status(running[0]).unwrap().number("/log/last");
-    let mut link = Link::new(cluster.addr(cluster.leader_among(&running)));
+    let mut link = NodeClient::new(cluster.addr(cluster.leader_among(&running)));
     for step in 0..BEHIND {
         let outcome = link.call::<String>(&["SET", "behind", &step.to_string()]);
         assert!(matches!(outcome, Outcome::Done(_)), "{outcome:?}");
@@ -154,7 +157,7 @@ pub(super) fn leave_behind(cluster: &Cluster) {
 }
 
 /// Removes the victim from the cluster, and joins a new node as its replacement.
-pub(super) fn joining(walk: &mut FailpointRun) -> End {
+pub(super) fn joining(walk: &mut FailpointRun) -> ScenarioEnd {
     let variables = walk.cluster.recipe(walk.victim).variables.clone();
     walk.cluster.kill(&[walk.victim]);
     let body = format!(r#"{{"addr":"{}"}}"#, walk.cluster.addr(walk.victim));
@@ -170,7 +173,7 @@ pub(super) fn joining(walk: &mut FailpointRun) -> End {
     wait_for_the_vote(walk)
 }
 
-pub(super) fn wait_for_the_vote(walk: &mut FailpointRun) -> End {
+pub(super) fn wait_for_the_vote(walk: &mut FailpointRun) -> ScenarioEnd {
     let name = walk.cluster.recipe(walk.victim).name.clone();
     let victim = walk.victim;
     let end = walk.wait_for("the node has a vote", |cluster| {
@@ -182,10 +185,10 @@ pub(super) fn wait_for_the_vote(walk: &mut FailpointRun) -> End {
         }
         Ok(())
     });
-    if end == End::Died { End::Died } else { walk.write_some(3) }
+    if end == ScenarioEnd::Died { ScenarioEnd::Died } else { walk.write_some(3) }
 }
 
-pub(super) fn left_behind(walk: &mut FailpointRun) -> End {
+pub(super) fn left_behind(walk: &mut FailpointRun) -> ScenarioEnd {
     walk.cluster.kill(&[walk.victim]);
     leave_behind(&walk.cluster);
     walk.cluster.restart(walk.victim);
@@ -197,9 +200,9 @@ pub(super) fn left_behind(walk: &mut FailpointRun) -> End {
     )
 }
 
-pub(super) fn damage(walk: &mut FailpointRun) -> End {
+pub(super) fn damage(walk: &mut FailpointRun) -> ScenarioEnd {
     let steps = walk.write_some(20);
-    assert_eq!(steps, End::Survived);
+    assert_eq!(steps, ScenarioEnd::Survived);
     walk.cluster.kill(&[walk.victim]);
     let manifest = walk.cluster.recipe(walk.victim).data_dir.join("log/manifest");
     let bytes = fs::read(&manifest).unwrap();

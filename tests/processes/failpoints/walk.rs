@@ -8,7 +8,7 @@ use std::os::unix::process::ExitStatusExt as _;
 use std::path::PathBuf;
 
 use super::points::Point;
-use crate::client::{Link, Outcome};
+use crate::client::{NodeClient, Outcome};
 use crate::cluster::{Cluster, JoinMode};
 use crate::patience::{LONG, say, until};
 
@@ -45,7 +45,7 @@ pub(super) struct FailpointRun {
 
 /// How a scenario ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum End {
+pub(super) enum ScenarioEnd {
     Died,
     Survived,
 }
@@ -105,7 +105,7 @@ impl FailpointRun {
     }
 
     /// Sends one write through the victim, and returns true if the victim is still alive.
-    pub(super) fn write(&mut self, link: &mut Link, value: String) -> bool {
+    pub(super) fn write(&mut self, link: &mut NodeClient, value: String) -> bool {
         self.book.writes += 1;
         // Large values overwrite a single key. Every other value gets its own key.
         let key = if value.len() >= MEDIUM_BYTES {
@@ -127,34 +127,34 @@ impl FailpointRun {
         !self.is_dead()
     }
 
-    pub(super) fn write_some(&mut self, count: usize) -> End {
+    pub(super) fn write_some(&mut self, count: usize) -> ScenarioEnd {
         self.begin_load();
-        let mut link = Link::new(self.cluster.addr(self.victim));
+        let mut link = NodeClient::new(self.cluster.addr(self.victim));
         for _ in 0..count {
             let value = format!("v{}", self.book.writes);
             if !self.write(&mut link, value) {
-                return End::Died;
+                return ScenarioEnd::Died;
             }
         }
-        End::Survived
+        ScenarioEnd::Survived
     }
 
     /// Overwrites a key with values of `each` bytes until `bytes` bytes have been written.
-    pub(super) fn write_heavily(&mut self, bytes: usize, each: usize) -> End {
+    pub(super) fn write_heavily(&mut self, bytes: usize, each: usize) -> ScenarioEnd {
         self.begin_load();
-        let mut link = Link::new(self.cluster.addr(self.victim));
+        let mut link = NodeClient::new(self.cluster.addr(self.victim));
         for step in 0..bytes.div_ceil(each) {
             let letter = char::from(b'a' + u8::try_from(step % 26).unwrap());
             if !self.write(&mut link, letter.to_string().repeat(each)) {
-                return End::Died;
+                return ScenarioEnd::Died;
             }
         }
-        End::Survived
+        ScenarioEnd::Survived
     }
 
     /// Deletes the large value, because a node takes no snapshot while its log is smaller than its
     /// data.
-    pub(super) fn lighten(&mut self) -> End {
+    pub(super) fn lighten(&mut self) -> ScenarioEnd {
         self.book.acknowledged.remove("heavy");
         let victim = self.victim;
         self.wait_for("the heavy value goes", |cluster| {
@@ -171,16 +171,16 @@ impl FailpointRun {
         &mut self,
         what: &str,
         mut done: impl FnMut(&Cluster) -> Result<(), String>,
-    ) -> End {
+    ) -> ScenarioEnd {
         until(what, LONG, || {
             if self.is_dead() {
-                return Ok(End::Died);
+                return Ok(ScenarioEnd::Died);
             }
-            done(&self.cluster).map(|()| End::Survived)
+            done(&self.cluster).map(|()| ScenarioEnd::Survived)
         })
     }
 
-    pub(super) fn wait_until_it_serves(&mut self) -> End {
+    pub(super) fn wait_until_it_serves(&mut self) -> ScenarioEnd {
         let victim = self.victim;
         self.wait_for("the node serves", |cluster| {
             let status = cluster.status(victim)?;
@@ -193,7 +193,7 @@ impl FailpointRun {
     }
 
     /// Writes until the engine has flushed some more times.
-    pub(super) fn write_until_flushed_often(&mut self) -> End {
+    pub(super) fn write_until_flushed_often(&mut self) -> ScenarioEnd {
         let flushes = |walk: &Self| {
             let metrics = crate::http::get(walk.cluster.addr(walk.victim), "/metrics").ok()?;
             let text = metrics.text();
@@ -203,32 +203,32 @@ impl FailpointRun {
         };
         for round in 0..FLUSHES {
             let before = flushes(self);
-            if self.write_some(20) == End::Died {
-                return End::Died;
+            if self.write_some(20) == ScenarioEnd::Died {
+                return ScenarioEnd::Died;
             }
-            if self.write_heavily(4 * MEDIUM_BYTES, MEDIUM_BYTES) == End::Died {
-                return End::Died;
+            if self.write_heavily(4 * MEDIUM_BYTES, MEDIUM_BYTES) == ScenarioEnd::Died {
+                return ScenarioEnd::Died;
             }
             let end = until("the engine flushes", LONG, || {
                 if self.is_dead() {
-                    return Ok(End::Died);
+                    return Ok(ScenarioEnd::Died);
                 }
                 let now = flushes(self);
                 if now > before {
-                    Ok(End::Survived)
+                    Ok(ScenarioEnd::Survived)
                 } else {
                     Err(format!("{now:?} in round {round}"))
                 }
             });
-            if end == End::Died {
-                return End::Died;
+            if end == ScenarioEnd::Died {
+                return ScenarioEnd::Died;
             }
         }
-        End::Survived
+        ScenarioEnd::Survived
     }
 
     /// Waits for a snapshot whose index is past the start of the last load.
-    pub(super) fn wait_for_a_snapshot(&mut self) -> End {
+    pub(super) fn wait_for_a_snapshot(&mut self) -> ScenarioEnd {
         let (victim, began_at) = (self.victim, self.began_at);
         self.wait_for("a snapshot is made", move |cluster| {
             let index = cluster.status(victim)?.number("/snapshot/index");
@@ -238,7 +238,7 @@ impl FailpointRun {
 
     /// Waits until the disk engine has removed, in the background, the state that a snapshot
     /// replaced.
-    pub(super) fn wait_for_the_old_state_to_go(&mut self) -> End {
+    pub(super) fn wait_for_the_old_state_to_go(&mut self) -> ScenarioEnd {
         let dir = self.cluster.recipe(self.victim).data_dir.join("engine");
         self.wait_for("the old state is removed", |_| {
             // The memory engine has no such directory.
@@ -260,7 +260,7 @@ impl FailpointRun {
     pub(super) fn come_back(&mut self) {
         self.lives += 1;
         self.start_plain();
-        assert_eq!(self.wait_until_it_serves(), End::Survived);
+        assert_eq!(self.wait_until_it_serves(), ScenarioEnd::Survived);
         self.verify();
     }
 
@@ -316,7 +316,7 @@ impl FailpointRun {
         let here = Point { name: "log/manifest.tmp write half".to_owned(), nth: 1 };
         self.arm(Some(&here));
         self.cluster.restart(self.victim);
-        assert_eq!(self.wait_until_it_serves(), End::Died);
+        assert_eq!(self.wait_until_it_serves(), ScenarioEnd::Died);
         let snapshots = self.cluster.recipe(self.victim).data_dir.join("snapshots");
         fs::create_dir_all(snapshots).unwrap();
         self.leave("snapshots/snapshot-1-making.tmp");

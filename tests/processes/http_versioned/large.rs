@@ -3,7 +3,7 @@
 
 use serde_json::json;
 
-use super::{Pending, ask, done, problem};
+use super::{StreamingResponse, ask, done, problem};
 use crate::cluster::Cluster;
 use crate::http;
 
@@ -46,7 +46,7 @@ fn an_answer_that_is_too_large_is_refused_without_being_built() {
 fn large_values_pass_through_every_route_that_has_them_in_json() {
     let cluster = Cluster::of(1);
     let (addr, value) = (cluster.addr(0), "\u{e9}\"\n".repeat(200_000));
-    let mut watch = Pending::send(addr, "GET watch?key=lock/1", "");
+    let mut watch = StreamingResponse::send(addr, "GET watch?key=lock/1", "");
     watch.event("progress");
     done(
         addr,

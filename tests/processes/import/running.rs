@@ -39,8 +39,8 @@ fn while_written<T>(redis: &Redis, work: impl FnOnce() -> T) -> T {
 
 /// Runs `work` while another thread calls `write` repeatedly.
 pub(crate) fn while_doing<T>(write: impl Fn() + Sync, work: impl FnOnce() -> T) -> T {
-    struct Done<'a>(&'a AtomicBool);
-    impl Drop for Done<'_> {
+    struct DoneGuard<'a>(&'a AtomicBool);
+    impl Drop for DoneGuard<'_> {
         fn drop(&mut self) {
             self.0.store(true, Ordering::SeqCst);
         }
@@ -52,7 +52,7 @@ pub(crate) fn while_doing<T>(write: impl Fn() + Sync, work: impl FnOnce() -> T) 
                 write();
             }
         });
-        let _done = Done(&is_done);
+        let _done = DoneGuard(&is_done);
         work()
     })
 }

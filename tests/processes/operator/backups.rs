@@ -12,7 +12,7 @@ use quorate_backup::Name;
 use quorate_backup::archive::exact_time;
 use rustix::process::Signal;
 
-use crate::client::{Link, Outcome};
+use crate::client::{NodeClient, Outcome};
 use crate::cluster::{Cluster, JoinMode};
 use crate::import::servers::text;
 use crate::patience::{LONG, say, until};
@@ -50,13 +50,13 @@ const OPERATIONS: [Operation; 8] = [
 ];
 
 /// The keys whose writes were acknowledged.
-type Acknowledged = Arc<Mutex<BTreeSet<String>>>;
+type AckedKeys = Arc<Mutex<BTreeSet<String>>>;
 
 /// Writes new keys until the result is dropped.
-fn start_writer(cluster: &Cluster) -> Acknowledged {
-    let acknowledged = Acknowledged::default();
+fn start_writer(cluster: &Cluster) -> AckedKeys {
+    let acknowledged = AckedKeys::default();
     let shared = Arc::downgrade(&acknowledged);
-    let mut links = Vec::from_iter(cluster.addrs().iter().map(|addr| Link::new(addr)));
+    let mut links = Vec::from_iter(cluster.addrs().iter().map(|addr| NodeClient::new(addr)));
     std::thread::spawn(move || {
         for (number, node) in (0..links.len()).cycle().enumerate() {
             let Some(acknowledged) = shared.upgrade() else { return };
@@ -71,7 +71,7 @@ fn start_writer(cluster: &Cluster) -> Acknowledged {
 }
 
 struct Operator {
-    acknowledged: Acknowledged,
+    acknowledged: AckedKeys,
     cluster: Cluster,
     random: Random,
     place: String,

@@ -72,7 +72,7 @@ impl Server {
 }
 
 #[derive(Default)]
-struct Seen {
+struct ProxyState {
     /// The first line of each forwarded request.
     passed: Vec<String>,
     holds: Option<&'static str>,
@@ -82,7 +82,7 @@ struct Seen {
 /// A proxy for plain HTTP with one request per connection.
 pub(super) struct Proxy {
     pub(super) endpoint: String,
-    seen: Arc<Mutex<Seen>>,
+    seen: Arc<Mutex<ProxyState>>,
 }
 
 impl Proxy {
@@ -90,7 +90,7 @@ impl Proxy {
     pub(super) fn to(server: &Server, holds: &'static str) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let endpoint = format!("http://{}", listener.local_addr().unwrap());
-        let seen = Arc::new(Mutex::new(Seen { holds: Some(holds), ..Seen::default() }));
+        let seen = Arc::new(Mutex::new(ProxyState { holds: Some(holds), ..ProxyState::default() }));
         let (addr, shared) = (server.addr.clone(), Arc::clone(&seen));
         thread::spawn(move || {
             for client in listener.incoming().flatten() {
@@ -123,7 +123,7 @@ impl Proxy {
     }
 }
 
-fn pass(mut client: TcpStream, addr: &str, seen: &Mutex<Seen>) -> io::Result<()> {
+fn pass(mut client: TcpStream, addr: &str, seen: &Mutex<ProxyState>) -> io::Result<()> {
     let (mut line, mut byte) = (String::new(), [0]);
     while !line.ends_with('\n') {
         client.read_exact(&mut byte)?;

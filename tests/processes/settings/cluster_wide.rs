@@ -13,7 +13,7 @@ use crate::{http, quorate};
 /// Together, these keys take about 24 MB.
 const KEYS: u64 = 24;
 
-fn run(cluster: &Cluster, node: usize, words: &[&str]) -> quorate::Ended {
+fn run(cluster: &Cluster, node: usize, words: &[&str]) -> quorate::ExitOutput {
     quorate::run(&[words, &["--addr", cluster.addr(node)]].concat())
 }
 

@@ -75,7 +75,7 @@ impl Operator {
         self.cluster.running().len() + usize::from(self.absent.is_some())
     }
 
-    fn run(&mut self, words: &[&str]) -> quorate::Ended {
+    fn run(&mut self, words: &[&str]) -> quorate::ExitOutput {
         let node = self.pick_running();
         say(&format!("  {} through {}", words.join(" "), self.cluster.recipe(node).name));
         quorate::run(&[words, &["--addr", self.cluster.addr(node)]].concat())

@@ -90,9 +90,9 @@ impl Loader {
 }
 
 /// Stops the loaders when the test ends, also after a failure.
-struct Stop<'a>(&'a AtomicBool);
+struct StopGuard<'a>(&'a AtomicBool);
 
-impl Drop for Stop<'_> {
+impl Drop for StopGuard<'_> {
     fn drop(&mut self) {
         self.0.store(true, Ordering::Relaxed);
     }
@@ -111,7 +111,7 @@ fn split_under_load(cluster: &Cluster) {
         });
     };
     thread::scope(|scope| {
-        let _stop = Stop(is_stopped);
+        let _stop = StopGuard(is_stopped);
         for loader in &loaders {
             scope.spawn(|| loader.run(is_stopped, rounds));
         }

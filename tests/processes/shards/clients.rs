@@ -7,7 +7,7 @@ use redis::Value;
 
 use super::machines::wait_until_all_lead;
 use super::three_machines;
-use crate::client::{Link, Outcome, command, connect};
+use crate::client::{NodeClient, Outcome, command, connect};
 use crate::cluster::{Cluster, ENGINES};
 use crate::patience::{LONG, until};
 use crate::{http, tool, tracking};
@@ -224,7 +224,7 @@ fn servers(cluster: &Cluster, node: usize) -> Result<Vec<Vec<String>>, String> {
         let [Value::Int(first), Value::Int(last), ..] = **range else { panic!("{range:?}") };
         last - first + 1
     };
-    match Link::new(cluster.addr(node)).call::<Vec<Vec<Value>>>(&["CLUSTER", "SLOTS"]) {
+    match NodeClient::new(cluster.addr(node)).call::<Vec<Vec<Value>>>(&["CLUSTER", "SLOTS"]) {
         Outcome::Done(ranges) => {
             assert_eq!(ranges.iter().map(size).sum::<i64>(), i64::from(quorate_api::slot::SLOTS));
             Ok(ranges.iter().map(|range| range.iter().skip(2).map(addr).collect()).collect())

@@ -5,7 +5,7 @@ use std::fs;
 use super::{planned, shards, three_machines, wait_for_members, wait_until_equal};
 use crate::client::Outcome;
 use crate::cluster::{Cluster, ENGINES, JoinMode};
-use crate::gate::Gate;
+use crate::gate::GatedProxy;
 use crate::http;
 use crate::patience::{LONG, until};
 use crate::quorate::{done, run};
@@ -188,7 +188,7 @@ fn the_members_of_shards_encrypt_what_they_send() {
     cluster.add(JoinMode::Bootstrap);
     let first = cluster.addr(0).to_owned();
     let node = cluster.plan(&["--join", &first]);
-    let gate = Gate::to(cluster.addr(node));
+    let gate = GatedProxy::to(cluster.addr(node));
     cluster.recipe_mut(node).set(&["--advertise", &gate.addr]);
     cluster.restart(node);
     wait_for_members(&cluster, "n1 n2");

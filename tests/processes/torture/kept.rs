@@ -12,9 +12,9 @@ const CLOCK_BOUND_MS: u64 = 5_000;
 const SLEW_PERCENT: u64 = 10;
 
 /// The time at which the long-lived keys were set.
-pub(super) struct Kept(Instant);
+pub(super) struct LongLivedKeys(Instant);
 
-impl Kept {
+impl LongLivedKeys {
     pub(super) fn set(cluster: &Cluster) -> Self {
         let running = cluster.running();
         for (number, node) in (0..KEYS).zip(running.into_iter().cycle()) {

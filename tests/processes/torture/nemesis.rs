@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use super::Plan;
-use super::fault::{ALWAYS, Act, Fault, OF_CLOCKS, OF_DISKS, OF_MEMBERS, ON_WIRES};
-use super::operator::{Operator, Order, Verdict};
-use super::roster::{MemberState, Roster};
+use super::fault::{ALWAYS, Fault, OF_CLOCKS, OF_DISKS, OF_MEMBERS, ON_WIRES, Repair};
+use super::operator::{Operation, Operator, Verdict};
+use super::roster::{ExpectedMembers, MemberState};
 use crate::cluster::{Cluster, JoinMode};
 use crate::patience::{LONG, measured, until};
 use crate::process::NodeConfig;
@@ -16,7 +16,7 @@ use crate::strace::{
     self, COMPACTER, FLUSHER, LOG_KEEPER, LOG_WRITER, SNAPSHOT_MAKER, SNAPSHOT_RECEIVER, Strace,
 };
 use crate::wall_clock::WallClock;
-use crate::wire::{Rule, Wire};
+use crate::wire::{LinkRule, VirtualNet};
 
 /// The number of spare nodes that can join during a storm.
 pub(super) const SPARES: usize = 6;
@@ -60,13 +60,13 @@ struct NodeFaults {
 
 pub(super) struct Nemesis<'a> {
     pub(super) cluster: Cluster,
-    wire: Option<&'a mut Wire>,
+    wire: Option<&'a mut VirtualNet>,
     patients: Vec<NodeFaults>,
-    pub(super) roster: Roster,
+    pub(super) roster: ExpectedMembers,
     operators: Vec<Operator>,
     random: Random,
     kinds: Vec<Fault>,
-    agenda: BTreeMap<(Instant, u64), Act>,
+    agenda: BTreeMap<(Instant, u64), Repair>,
     orders: u64,
     /// The number of network faults so far, which identifies the current one.
     pictures: u64,
@@ -82,9 +82,13 @@ pub(super) struct Nemesis<'a> {
 }
 
 impl<'a> Nemesis<'a> {
-    pub(super) fn new(plan: &Plan, wire: Option<&'a mut Wire>, library: Option<&str>) -> Self {
+    pub(super) fn new(
+        plan: &Plan,
+        wire: Option<&'a mut VirtualNet>,
+        library: Option<&str>,
+    ) -> Self {
         let mut cluster = Cluster::empty(FLAGS);
-        let (mut patients, mut roster) = (Vec::new(), Roster::default());
+        let (mut patients, mut roster) = (Vec::new(), ExpectedMembers::default());
         for node in 0..plan.nodes + SPARES {
             let name = format!("n{}", node + 1);
             let clock = library.map(|library| WallClock::new(cluster.dir(), &name, library));
@@ -136,7 +140,7 @@ impl<'a> Nemesis<'a> {
         Duration::from_millis((from + self.random.below(to - from)) as u64)
     }
 
-    fn later(&mut self, after: Duration, act: Act) {
+    fn later(&mut self, after: Duration, act: Repair) {
         self.orders += 1;
         self.agenda.insert((Instant::now() + after, self.orders), act);
     }
@@ -184,31 +188,31 @@ impl<'a> Nemesis<'a> {
         self.hear_operators();
     }
 
-    fn carry_out(&mut self, act: Act) {
+    fn carry_out(&mut self, act: Repair) {
         match act {
-            Act::Start(node) => {
+            Repair::Start(node) => {
                 if !self.runs(node) && self.roster.live().contains(&node) {
                     self.cluster.restart(node);
                 }
             }
-            Act::Resume(node) => {
+            Repair::Resume(node) => {
                 if self.patients[node].paused && self.runs(node) {
                     self.cluster.resume(node);
                 }
                 self.patients[node].paused = false;
             }
-            Act::Heal(picture) => {
+            Repair::Heal(picture) => {
                 if let Some(wire) = self.wire.as_mut().filter(|_| picture == self.pictures) {
-                    wire.set_all(Rule::default());
+                    wire.set_all(LinkRule::default());
                 }
             }
-            Act::SetClock(node, ahead) => {
+            Repair::SetClock(node, ahead) => {
                 if let Some(clock) = &self.patients[node].clock {
                     clock.set_ahead(ahead);
                     self.patients[node].wrong_clock = ahead != 0;
                 }
             }
-            Act::LetSync(node, number) => {
+            Repair::LetSync(node, number) => {
                 if self.patients[node].hurt.as_ref().is_some_and(|hurt| hurt.2 == number) {
                     self.let_sync(node);
                 }
@@ -247,7 +251,7 @@ impl<'a> Nemesis<'a> {
                 self.surprises.push(format!("n{} ended by itself: {status}: {why}", node + 1));
             }
             let after = self.within_ms(50, 1_500);
-            self.later(after, Act::Start(node));
+            self.later(after, Repair::Start(node));
         }
     }
 
@@ -260,7 +264,7 @@ impl<'a> Nemesis<'a> {
             *self.verdicts.entry(format!("{word} {verdict:?}")).or_default() += 1;
             // Once its removal is acknowledged, a node must be dispensable, even if it has not
             // learned of the removal.
-            if let (Order::Remove(node), Verdict::Done) = (order, verdict)
+            if let (Operation::Remove(node), Verdict::Done) = (order, verdict)
                 && self.random.below(2) == 0
             {
                 self.kill(node);
@@ -305,7 +309,7 @@ impl<'a> Nemesis<'a> {
                 self.cluster.pause(node);
                 self.patients[node].paused = true;
                 let after = self.within_ms(100, 4_000);
-                self.later(after, Act::Resume(node));
+                self.later(after, Repair::Resume(node));
             }
             Fault::ClockJump | Fault::ClockDrift => return self.move_clock(node, fault),
             Fault::SlowSync | Fault::FailSync => {
@@ -326,7 +330,7 @@ impl<'a> Nemesis<'a> {
         let patient = &mut self.patients[node];
         (patient.paused, patient.may_end_until) = (false, None);
         let after = self.within_ms(0, 2_000);
-        self.later(after, Act::Start(node));
+        self.later(after, Repair::Start(node));
         true
     }
 
@@ -343,18 +347,20 @@ impl<'a> Nemesis<'a> {
                 let entrance =
                     if self.random.below(2) == 0 { JoinMode::Join } else { JoinMode::Wait };
                 self.enlist(entrance).map(|node| match entrance {
-                    JoinMode::Join => Order::Await(node),
-                    JoinMode::Bootstrap | JoinMode::Wait => Order::Add(node),
+                    JoinMode::Join => Operation::Await(node),
+                    JoinMode::Bootstrap | JoinMode::Wait => Operation::Add(node),
                 })
             }
-            Fault::RemoveNode if dispensable => self.pick(&members).map(Order::Remove),
-            Fault::ReplaceNode if voters.len() >= VOTERS_MIN => self
-                .pick(&voters)
-                .and_then(|old| Some(Order::Replace { old, new: self.enlist(JoinMode::Wait)? })),
-            Fault::DemoteNode if dispensable => self.pick(&voters).map(Order::Demote),
-            Fault::PromoteNode => self.pick(&self.roster.learners()).map(Order::Promote),
-            Fault::Transfer if self.random.below(2) == 0 => Some(Order::Transfer(None)),
-            Fault::Transfer => self.pick(&members).map(|member| Order::Transfer(Some(member))),
+            Fault::RemoveNode if dispensable => self.pick(&members).map(Operation::Remove),
+            Fault::ReplaceNode if voters.len() >= VOTERS_MIN => {
+                self.pick(&voters).and_then(|old| {
+                    Some(Operation::Replace { old, new: self.enlist(JoinMode::Wait)? })
+                })
+            }
+            Fault::DemoteNode if dispensable => self.pick(&voters).map(Operation::Demote),
+            Fault::PromoteNode => self.pick(&self.roster.learners()).map(Operation::Promote),
+            Fault::Transfer if self.random.below(2) == 0 => Some(Operation::Transfer(None)),
+            Fault::Transfer => self.pick(&members).map(|member| Operation::Transfer(Some(member))),
             _ => None,
         };
         if let Some(order) = order {
@@ -403,17 +409,17 @@ impl<'a> Nemesis<'a> {
             // Jump by seconds or by hours.
             let most_s = if self.random.below(2) == 0 { 20 } else { 24 * 3600 };
             let ahead = i64::try_from(self.random.below(most_s * 1000)).unwrap() + 1;
-            self.carry_out(Act::SetClock(node, sign * ahead));
+            self.carry_out(Repair::SetClock(node, sign * ahead));
         } else {
             // Run the clock at double speed or stop it, in steps of 20 ms.
             let steps = i64::try_from(lasts.as_millis() / 20).unwrap();
             for step in 1..=steps {
                 let after = Duration::from_millis(u64::try_from(step * 20).unwrap());
-                self.later(after, Act::SetClock(node, sign * step * 20));
+                self.later(after, Repair::SetClock(node, sign * step * 20));
             }
             self.patients[node].wrong_clock = true;
         }
-        self.later(lasts + LOOK, Act::SetClock(node, 0));
+        self.later(lasts + LOOK, Repair::SetClock(node, 0));
         true
     }
 
@@ -436,7 +442,7 @@ impl<'a> Nemesis<'a> {
         self.hurts += 1;
         self.patients[node].hurt = Some((fault, strace, self.hurts));
         let after = self.within_ms(500, 3_000);
-        self.later(after, Act::LetSync(node, self.hurts));
+        self.later(after, Repair::LetSync(node, self.hurts));
     }
 
     fn cut(&mut self, node: usize, fault: Fault) {
@@ -444,7 +450,7 @@ impl<'a> Nemesis<'a> {
             self.roster.live().into_iter().map(|node| self.roster.host(node)).collect();
         let count = hosts.len();
         let half = 1 + self.random.below(count.max(2) - 1);
-        let bad = Rule {
+        let bad = LinkRule {
             delay_ms: u32::try_from(self.random.below(40)).unwrap(),
             jitter_ms: 1 + u32::try_from(self.random.below(60)).unwrap(),
             loss_percent: u32::try_from(self.random.below(25)).unwrap(),
@@ -453,10 +459,10 @@ impl<'a> Nemesis<'a> {
         let victim = self.roster.host(node);
         let Some(wire) = &mut self.wire else { return };
         // A new network fault replaces the previous one.
-        wire.set_all(if fault == Fault::BadWires { bad } else { Rule::default() });
+        wire.set_all(if fault == Fault::BadWires { bad } else { LinkRule::default() });
         let clients = wire.clients();
         if fault == Fault::LoseReplies {
-            wire.set(victim, clients, Rule::CUT);
+            wire.set(victim, clients, LinkRule::CUT);
         }
         for (at, &from) in hosts.iter().enumerate() {
             for (to_at, &to) in hosts.iter().enumerate().filter(|(to_at, _)| *to_at != at) {
@@ -469,27 +475,27 @@ impl<'a> Nemesis<'a> {
                     _ => false,
                 };
                 if cut {
-                    wire.set(from, to, Rule::CUT);
+                    wire.set(from, to, LinkRule::CUT);
                 }
             }
         }
         self.pictures += 1;
-        self.later(lasts, Act::Heal(self.pictures));
+        self.later(lasts, Repair::Heal(self.pictures));
     }
 
     /// Ends all faults. Waits until the operators have finished, all members are ready, and removed
     /// nodes have stopped. A node may still exit because of an earlier failed fsync.
     pub(super) fn make_peace(&mut self) {
         self.agenda.clear();
-        self.carry_out(Act::Heal(self.pictures));
+        self.carry_out(Repair::Heal(self.pictures));
         for node in 0..self.patients.len() {
-            self.carry_out(Act::SetClock(node, 0));
-            self.carry_out(Act::Resume(node));
+            self.carry_out(Repair::SetClock(node, 0));
+            self.carry_out(Repair::Resume(node));
             self.let_sync(node);
         }
         let peace = Instant::now();
         for node in self.roster.live() {
-            self.carry_out(Act::Start(node));
+            self.carry_out(Repair::Start(node));
         }
         until("the last orders are carried out", 4 * LONG, || {
             self.look_around();

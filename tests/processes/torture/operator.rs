@@ -30,7 +30,7 @@ const NO_VOTE: &str = "is not a voter, so it can't be replaced";
 
 /// A membership operation. Nodes are identified by their index.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Order {
+pub(super) enum Operation {
     /// Waits until a node that was started with `--join` has joined.
     Await(usize),
     /// Adds a waiting node.
@@ -75,23 +75,23 @@ struct OperatorState {
 
 /// A handle to a running operator thread.
 pub(super) struct Operator {
-    orders: mpsc::Sender<Order>,
-    verdicts: mpsc::Receiver<(Order, Verdict)>,
+    orders: mpsc::Sender<Operation>,
+    verdicts: mpsc::Receiver<(Operation, Verdict)>,
     desk: Arc<Mutex<OperatorState>>,
-    current: Option<Order>,
+    current: Option<Operation>,
     stop: Arc<AtomicBool>,
 }
 
 /// A member's response to a membership request.
 #[derive(Debug)]
-enum Answer {
+enum AdminOutcome {
     Done(Value),
     Refused(String),
     NotApplied,
     Unknown,
 }
 
-struct Shift {
+struct OperatorThread {
     desk: Arc<Mutex<OperatorState>>,
     random: Random,
     stop: Arc<AtomicBool>,
@@ -99,7 +99,7 @@ struct Shift {
 
 /// A member's entry in the leader's member list.
 #[derive(Clone, Debug)]
-struct Row {
+struct MemberRow {
     votes: bool,
     replaces: bool,
 }
@@ -110,8 +110,11 @@ impl Operator {
         let (orders, taken) = mpsc::channel();
         let (given, verdicts) = mpsc::channel();
         let (desk, stop) = (Arc::default(), Arc::default());
-        let mut shift =
-            Shift { desk: Arc::clone(&desk), random: Random::new(seed), stop: Arc::clone(&stop) };
+        let mut shift = OperatorThread {
+            desk: Arc::clone(&desk),
+            random: Random::new(seed),
+            stop: Arc::clone(&stop),
+        };
         thread::spawn(move || {
             for order in taken {
                 let verdict = shift.carry_out(order);
@@ -132,7 +135,7 @@ impl Operator {
     }
 
     /// The operation in progress, if any.
-    pub(super) fn current(&self) -> Option<Order> {
+    pub(super) fn current(&self) -> Option<Operation> {
         self.current
     }
 
@@ -141,13 +144,13 @@ impl Operator {
         self.desk.lock().unwrap().last.clone()
     }
 
-    pub(super) fn order(&mut self, order: Order) {
+    pub(super) fn order(&mut self, order: Operation) {
         self.current = Some(order);
         self.orders.send(order).unwrap();
     }
 
     /// Returns the outcome of the current operation once it has finished.
-    pub(super) fn verdict(&mut self) -> Option<(Order, Verdict)> {
+    pub(super) fn verdict(&mut self) -> Option<(Operation, Verdict)> {
         let heard = self.verdicts.try_recv().ok()?;
         self.current = None;
         Some(heard)
@@ -165,17 +168,17 @@ impl Drop for Operator {
     }
 }
 
-impl Shift {
+impl OperatorThread {
     /// Runs an operation. Returns `None` if the operator has been stopped.
-    fn carry_out(&mut self, order: Order) -> Option<Verdict> {
+    fn carry_out(&mut self, order: Operation) -> Option<Verdict> {
         match order {
-            Order::Await(node) => self.see(node),
-            Order::Add(node) => self.add(node),
-            Order::Replace { old, new } => self.replace(old, new),
-            Order::Remove(node) => self.remove(node),
-            Order::Demote(node) => self.set_vote(node, "demote"),
-            Order::Promote(node) => self.set_vote(node, "promote"),
-            Order::Transfer(to) => {
+            Operation::Await(node) => self.see(node),
+            Operation::Add(node) => self.add(node),
+            Operation::Replace { old, new } => self.replace(old, new),
+            Operation::Remove(node) => self.remove(node),
+            Operation::Demote(node) => self.set_vote(node, "demote"),
+            Operation::Promote(node) => self.set_vote(node, "promote"),
+            Operation::Transfer(to) => {
                 let to = to.map(|node| json!({ "to": self.name(node) }));
                 self.ask("POST /v1/cluster/transfer", to.as_ref());
                 Some(Verdict::Done)
@@ -210,7 +213,7 @@ impl Shift {
     fn add(&mut self, node: usize) -> Option<Verdict> {
         let body = self.newcomer(node);
         // The request is rejected while the new node is unreachable.
-        while !matches!(self.ask("POST /v1/cluster/members", Some(&body)), Answer::Done(_)) {
+        while !matches!(self.ask("POST /v1/cluster/members", Some(&body)), AdminOutcome::Done(_)) {
             self.pause()?;
         }
         Some(Verdict::Done)
@@ -225,9 +228,9 @@ impl Shift {
             // old one.
             let line = if refused < REFUSALS { &line } else { "POST /v1/cluster/members" };
             match self.ask(line, Some(&body)) {
-                Answer::Done(_) => break,
-                Answer::Refused(why) if why.contains(NO_VOTE) => refused += 1,
-                Answer::Refused(_) | Answer::NotApplied | Answer::Unknown => {}
+                AdminOutcome::Done(_) => break,
+                AdminOutcome::Refused(why) if why.contains(NO_VOTE) => refused += 1,
+                AdminOutcome::Refused(_) | AdminOutcome::NotApplied | AdminOutcome::Unknown => {}
             }
             self.pause()?;
         }
@@ -251,12 +254,12 @@ impl Shift {
         let (mut in_doubt, mut refused, mut absent) = (false, 0, 0);
         while absent < REFUSALS {
             match self.ask(&line, None) {
-                Answer::Done(_) => return Some(Verdict::Done),
-                Answer::Unknown => (in_doubt, absent) = (true, 0),
-                Answer::Refused(why) if in_doubt && why.contains(NO_MEMBER) => absent += 1,
-                Answer::Refused(_) if in_doubt => absent = 0,
-                Answer::Refused(_) => refused += 1,
-                Answer::NotApplied => {}
+                AdminOutcome::Done(_) => return Some(Verdict::Done),
+                AdminOutcome::Unknown => (in_doubt, absent) = (true, 0),
+                AdminOutcome::Refused(why) if in_doubt && why.contains(NO_MEMBER) => absent += 1,
+                AdminOutcome::Refused(_) if in_doubt => absent = 0,
+                AdminOutcome::Refused(_) => refused += 1,
+                AdminOutcome::NotApplied => {}
             }
             if refused == REFUSALS {
                 return Some(Verdict::Refused);
@@ -271,11 +274,11 @@ impl Shift {
         let (mut in_doubt, mut refused) = (false, 0);
         loop {
             match self.ask(&line, None) {
-                Answer::Done(_) if in_doubt => return Some(Verdict::InDoubt),
-                Answer::Done(_) => return Some(Verdict::Done),
-                Answer::Unknown => in_doubt = true,
-                Answer::Refused(_) => refused += 1,
-                Answer::NotApplied => {}
+                AdminOutcome::Done(_) if in_doubt => return Some(Verdict::InDoubt),
+                AdminOutcome::Done(_) => return Some(Verdict::Done),
+                AdminOutcome::Unknown => in_doubt = true,
+                AdminOutcome::Refused(_) => refused += 1,
+                AdminOutcome::NotApplied => {}
             }
             if refused == REFUSALS {
                 return Some(if in_doubt { Verdict::InDoubt } else { Verdict::Refused });
@@ -285,8 +288,10 @@ impl Shift {
     }
 
     /// Returns the members by name, as a current or former leader reports them.
-    fn members(&mut self) -> Option<BTreeMap<String, Row>> {
-        let Answer::Done(view) = self.ask("GET /v1/cluster/members", None) else { return None };
+    fn members(&mut self) -> Option<BTreeMap<String, MemberRow>> {
+        let AdminOutcome::Done(view) = self.ask("GET /v1/cluster/members", None) else {
+            return None;
+        };
         let mut desk = self.desk.lock().unwrap();
         let mut members = BTreeMap::new();
         for row in view["members"].as_array()? {
@@ -296,15 +301,15 @@ impl Shift {
                 desk.surprises.push(format!("number {number} was given to {holder} and to {name}"));
             }
             let (votes, replaces) = (row["voter"] == true, !row["replaces"].is_null());
-            members.insert(name, Row { votes, replaces });
+            members.insert(name, MemberRow { votes, replaces });
         }
         Some(members)
     }
 
-    fn ask(&mut self, line: &str, body: Option<&Value>) -> Answer {
+    fn ask(&mut self, line: &str, body: Option<&Value>) -> AdminOutcome {
         let through = self.desk.lock().unwrap().through.clone();
         if through.is_empty() {
-            return Answer::NotApplied;
+            return AdminOutcome::NotApplied;
         }
         let addr = &through[self.random.below(through.len())];
         let body = body.map(Value::to_string).unwrap_or_default();
@@ -316,22 +321,22 @@ impl Shift {
         };
         let answer = match answer {
             Err(error) if error.kind() == std::io::ErrorKind::ConnectionRefused => {
-                return Answer::NotApplied;
+                return AdminOutcome::NotApplied;
             }
             // The member may have received the request.
-            Err(_) => return Answer::Unknown,
+            Err(_) => return AdminOutcome::Unknown,
             Ok(answer) => answer,
         };
         let said = serde_json::from_slice(&answer.body).unwrap_or(Value::Null);
         match answer.status {
-            200 | 204 => Answer::Done(said),
-            409 => Answer::Refused(answer.text()),
-            503 if said["outcome"] == "not-applied" => Answer::NotApplied,
-            503 if said["outcome"] == "unknown" => Answer::Unknown,
+            200 | 204 => AdminOutcome::Done(said),
+            409 => AdminOutcome::Refused(answer.text()),
+            503 if said["outcome"] == "not-applied" => AdminOutcome::NotApplied,
+            503 if said["outcome"] == "unknown" => AdminOutcome::Unknown,
             _ => {
                 let surprise = desk.last.clone();
                 desk.surprises.push(surprise);
-                Answer::Unknown
+                AdminOutcome::Unknown
             }
         }
     }

@@ -1,7 +1,7 @@
 //! Tracks the expected members and voters during a torture test, based only on the responses that
 //! the operators received.
 
-use super::operator::{Order, Verdict};
+use super::operator::{Operation, Verdict};
 use crate::cluster::Status;
 
 /// A node's membership state.
@@ -23,7 +23,7 @@ pub(super) enum MemberState {
 
 /// Whether a member is a voter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Vote {
+enum VoterStatus {
     Given,
     Taken,
     /// An operation had an unknown outcome, and may take effect at any time.
@@ -34,7 +34,7 @@ enum Vote {
 struct Entry {
     name: String,
     part: MemberState,
-    vote: Vote,
+    vote: VoterStatus,
     /// An operator is promoting or demoting the node.
     moving: bool,
     /// The node's host in the virtual network.
@@ -47,12 +47,12 @@ struct Entry {
 
 /// The expected state of every node, by index.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Roster(Vec<Entry>);
+pub(super) struct ExpectedMembers(Vec<Entry>);
 
-impl Roster {
+impl ExpectedMembers {
     pub(super) fn add(&mut self, name: &str, part: MemberState) {
         let host = self.0.len();
-        let (name, vote) = (name.to_owned(), Vote::Given);
+        let (name, vote) = (name.to_owned(), VoterStatus::Given);
         self.0.push(Entry { name, part, vote, moving: false, host, knows: false, evicted: false });
     }
 
@@ -100,13 +100,13 @@ impl Roster {
 
     /// The members that are certainly voters, and that no operation in progress affects.
     pub(super) fn voters(&self) -> Vec<usize> {
-        let votes = |entry: &Entry| entry.vote == Vote::Given && !entry.moving;
+        let votes = |entry: &Entry| entry.vote == VoterStatus::Given && !entry.moving;
         self.with(|entry| entry.part == MemberState::Member && votes(entry))
     }
 
     /// The members that may be learners, and that no operation in progress affects.
     pub(super) fn learners(&self) -> Vec<usize> {
-        let perhaps = |entry: &Entry| entry.vote != Vote::Given && !entry.moving;
+        let perhaps = |entry: &Entry| entry.vote != VoterStatus::Given && !entry.moving;
         self.with(|entry| entry.part == MemberState::Member && perhaps(entry))
     }
 
@@ -144,48 +144,51 @@ impl Roster {
 
     /// Records the start of an operation. The affected node's state is uncertain until the
     /// operation ends.
-    pub(super) fn ordered(&mut self, order: Order) {
+    pub(super) fn ordered(&mut self, order: Operation) {
         match order {
-            Order::Remove(node) | Order::Replace { old: node, .. } => {
+            Operation::Remove(node) | Operation::Replace { old: node, .. } => {
                 self.0[node].part = MemberState::Leaving;
             }
-            Order::Demote(node) | Order::Promote(node) => self.0[node].moving = true,
-            Order::Await(_) | Order::Add(_) | Order::Transfer(_) => {}
+            Operation::Demote(node) | Operation::Promote(node) => self.0[node].moving = true,
+            Operation::Await(_) | Operation::Add(_) | Operation::Transfer(_) => {}
         }
     }
 
     /// Records the outcome of an operation.
-    pub(super) fn learn(&mut self, order: Order, verdict: Verdict) {
+    pub(super) fn learn(&mut self, order: Operation, verdict: Verdict) {
         let came_about = verdict == Verdict::Done;
         match order {
-            Order::Await(node) | Order::Add(node) => self.0[node].part = MemberState::Member,
-            Order::Replace { old, new } => {
+            Operation::Await(node) | Operation::Add(node) => {
+                self.0[node].part = MemberState::Member
+            }
+            Operation::Replace { old, new } => {
                 self.0[new].part = MemberState::Member;
                 self.0[old].part =
                     if came_about { MemberState::Succeeded } else { MemberState::Member };
                 if !came_about {
                     // The old member was not a voter, or the new node has become an additional
                     // voter.
-                    (self.0[old].vote, self.0[new].vote) = (Vote::InDoubt, Vote::InDoubt);
+                    (self.0[old].vote, self.0[new].vote) =
+                        (VoterStatus::InDoubt, VoterStatus::InDoubt);
                 }
             }
-            Order::Remove(node) => {
+            Operation::Remove(node) => {
                 self.0[node].part =
                     if came_about { MemberState::Gone } else { MemberState::Member };
             }
-            Order::Demote(node) => self.move_vote(node, verdict, Vote::Taken),
-            Order::Promote(node) => self.move_vote(node, verdict, Vote::Given),
-            Order::Transfer(_) => {}
+            Operation::Demote(node) => self.move_vote(node, verdict, VoterStatus::Taken),
+            Operation::Promote(node) => self.move_vote(node, verdict, VoterStatus::Given),
+            Operation::Transfer(_) => {}
         }
     }
 
-    fn move_vote(&mut self, node: usize, verdict: Verdict, vote: Vote) {
+    fn move_vote(&mut self, node: usize, verdict: Verdict, vote: VoterStatus) {
         self.0[node].moving = false;
         let now = &mut self.0[node].vote;
         match verdict {
-            Verdict::InDoubt => *now = Vote::InDoubt,
+            Verdict::InDoubt => *now = VoterStatus::InDoubt,
             // An earlier operation with an unknown outcome may still take effect.
-            Verdict::Done if *now != Vote::InDoubt => *now = vote,
+            Verdict::Done if *now != VoterStatus::InDoubt => *now = vote,
             Verdict::Done | Verdict::Refused | Verdict::Beside => {}
         }
     }
@@ -225,8 +228,8 @@ impl Roster {
         if let Some(name) = of(self.voters()).into_iter().find(|name| !votes(name)) {
             return Err(format!("{name} has no vote"));
         }
-        let taken =
-            self.with(|entry| entry.part == MemberState::Member && entry.vote == Vote::Taken);
+        let taken = self
+            .with(|entry| entry.part == MemberState::Member && entry.vote == VoterStatus::Taken);
         match of(taken).into_iter().find(|name| votes(name)) {
             Some(name) => Err(format!("{name} has the vote that it gave up")),
             None => Ok(()),
@@ -239,8 +242,8 @@ mod tests {
 
     use super::*;
 
-    fn of_three() -> Roster {
-        let mut roster = Roster::default();
+    fn of_three() -> ExpectedMembers {
+        let mut roster = ExpectedMembers::default();
         ["n1", "n2", "n3"].iter().for_each(|name| roster.add(name, MemberState::Member));
         roster
     }
@@ -258,10 +261,10 @@ mod tests {
         let mut roster = of_three();
         assert_eq!(roster.check(&said(ALL)), Ok(()));
         roster.check(&said(&ALL[..2])).unwrap_err();
-        roster.ordered(Order::Remove(2));
-        roster.learn(Order::Remove(2), Verdict::Refused);
+        roster.ordered(Operation::Remove(2));
+        roster.learn(Operation::Remove(2), Verdict::Refused);
         assert_eq!(roster.check(&said(ALL)), Ok(()));
-        roster.learn(Order::Remove(2), Verdict::Done);
+        roster.learn(Operation::Remove(2), Verdict::Done);
         roster.check(&said(ALL)).unwrap_err();
         assert_eq!(roster.check(&said(&ALL[..2])), Ok(()));
     }
@@ -271,11 +274,11 @@ mod tests {
         let without = [ALL[0], ("n2", false), ALL[2]];
         let mut roster = of_three();
         roster.check(&said(&without)).unwrap_err();
-        roster.learn(Order::Demote(1), Verdict::Done);
+        roster.learn(Operation::Demote(1), Verdict::Done);
         roster.check(&said(ALL)).unwrap_err();
         assert_eq!(roster.check(&said(&without)), Ok(()));
         for verdict in [Verdict::InDoubt, Verdict::Done] {
-            roster.learn(Order::Promote(1), verdict);
+            roster.learn(Operation::Promote(1), verdict);
             assert_eq!(roster.check(&said(ALL)), Ok(()));
             assert_eq!(roster.check(&said(&without)), Ok(()));
         }
@@ -284,12 +287,12 @@ mod tests {
     #[test]
     fn only_a_node_that_is_being_removed_may_report_its_removal() {
         let mut roster = of_three();
-        roster.ordered(Order::Remove(0));
+        roster.ordered(Operation::Remove(0));
         assert_eq!(roster.was_told(0), None);
         assert!(roster.violations().is_empty());
         assert!(roster.was_told(1).is_some());
         // The removal turns out to have been rejected.
-        roster.learn(Order::Remove(0), Verdict::Refused);
+        roster.learn(Operation::Remove(0), Verdict::Refused);
         assert_eq!(roster.violations().len(), 2);
     }
 }

@@ -6,7 +6,7 @@ use std::thread;
 use std::time::Instant;
 
 use super::report::Report;
-use super::steps::{Finished, Step, Work};
+use super::steps::{CapturedOutput, Step, Work};
 use super::suites::BACKGROUND;
 use crate::command::CommandLine;
 use crate::outcome::{Outcome, Verdict};
@@ -52,7 +52,7 @@ fn add_outcome(report: &mut Report, outcome: Outcome) {
     report.verdict = report.verdict.and(verdict);
 }
 
-fn report_of(step: &'static str, finished: &Finished) -> Report {
+fn report_of(step: &'static str, finished: &CapturedOutput) -> Report {
     let mut report = Report::new(step);
     finished.output.lines().for_each(|line| report.read_line(line));
     report.verdict = report.verdict.and(finished.verdict);
@@ -74,7 +74,7 @@ pub(super) fn start_in_background(steps: &mut [Step]) {
     }
 }
 
-fn run_idly(lines: &[CommandLine]) -> Finished {
+fn run_idly(lines: &[CommandLine]) -> CapturedOutput {
     let start = Instant::now();
     let mut verdict = Verdict::Passed;
     let mut output = String::new();
@@ -84,7 +84,7 @@ fn run_idly(lines: &[CommandLine]) -> Finished {
         verdict = verdict.and(part);
         output += &format!("$ {line}\n{printed}");
     }
-    Finished { verdict, time: start.elapsed(), output }
+    CapturedOutput { verdict, time: start.elapsed(), output }
 }
 
 #[cfg(test)]
@@ -117,7 +117,7 @@ mod tests {
     fn tests_that_ran_earlier_keep_their_counts_verdict_and_time() {
         let time = Duration::from_secs(9);
         let output = "test result: ok. 7 passed; 0 failed; 0 ignored\n".to_owned();
-        let finished = Finished { verdict: Verdict::Failed, time, output };
+        let finished = CapturedOutput { verdict: Verdict::Failed, time, output };
         let report = run(Step::new("test", Work::Done(finished)));
         assert_eq!((report.counts(), report.time), ((7, 1), time));
     }

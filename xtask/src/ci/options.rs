@@ -5,7 +5,7 @@ use std::fs;
 use std::hash::{BuildHasher, RandomState};
 use std::time::Duration;
 
-use super::steps::Finished;
+use super::steps::CapturedOutput;
 use super::suite::Level;
 use crate::outcome::Verdict;
 
@@ -42,7 +42,7 @@ pub(crate) struct Options {
     /// The seed of a full or release run. The gate has none, so each test uses its fixed seed.
     pub(super) seed: Option<u32>,
     /// The result of `cargo test`, which `.ci/run` starts as a user would.
-    pub(super) tested: Option<Finished>,
+    pub(super) tested: Option<CapturedOutput>,
 }
 
 impl Options {
@@ -109,12 +109,12 @@ impl Options {
     }
 }
 
-fn parse_tested(words: [Option<&str>; 3]) -> Result<Finished, Box<dyn Error>> {
+fn parse_tested(words: [Option<&str>; 3]) -> Result<CapturedOutput, Box<dyn Error>> {
     const USAGE: &str = "--tested requires the exit code, seconds and output file of `cargo test`";
     let [Some(code), Some(seconds), Some(file)] = words else { return Err(USAGE.into()) };
     let number = |text: &str| text.parse::<u64>().map_err(|_| USAGE);
     let output = fs::read(file).map_err(|error| format!("{file}: {error}"))?;
-    Ok(Finished {
+    Ok(CapturedOutput {
         verdict: Verdict::passed_if(number(code)? == 0),
         time: Duration::from_secs(number(seconds)?),
         output: String::from_utf8_lossy(&output).into_owned(),

@@ -21,14 +21,14 @@ pub(super) enum Work {
     /// The reason why the step cannot run.
     Skip(&'static str),
     /// Commands that ran before xtask started.
-    Done(Finished),
+    Done(CapturedOutput),
     /// Commands that are running in the background.
-    Started(JoinHandle<Finished>),
+    Started(JoinHandle<CapturedOutput>),
 }
 
 /// The result of commands whose output was captured.
 #[derive(Clone, Debug)]
-pub(super) struct Finished {
+pub(super) struct CapturedOutput {
     pub(super) verdict: Verdict,
     pub(super) time: Duration,
     pub(super) output: String,

@@ -12,9 +12,9 @@ use super::violation::Violation;
 
 /// The node IDs that the members of one Raft group have used.
 #[derive(Debug, Default)]
-pub struct Numbers(BTreeSet<NodeId>);
+pub struct UsedNodeIds(BTreeSet<NodeId>);
 
-impl Numbers {
+impl UsedNodeIds {
     /// Records that a member without stored state was bootstrapped or added. Reports a reused ID.
     pub fn begins(&mut self, node: NodeId) -> Option<Violation> {
         let evidence = || format!("node {} begins a second time, without its log", node.0);

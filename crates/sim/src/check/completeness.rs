@@ -12,11 +12,11 @@ use super::violation::Violation;
 /// can differ, because a later leader may commit an older leader's entry. A leader of a term
 /// between the two, elected by late votes, need not have the entry.
 #[derive(Debug, Default)]
-pub struct Committed {
+pub struct CommittedLog {
     entries: BTreeMap<Index, (Term, Term)>,
 }
 
-impl Committed {
+impl CommittedLog {
     /// Records that a member whose current term is `known_in` has applied the entry at `index`.
     pub fn applied(&mut self, index: Index, term: Term, known_in: Term) {
         let known = self.entries.entry(index).or_insert((term, known_in));

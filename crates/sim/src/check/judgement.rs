@@ -5,7 +5,7 @@ use super::violation::Violation;
 
 /// The result of the checks.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Judgement {
+pub struct CheckResult {
     /// The property violations that the checks found.
     pub violations: Vec<Violation>,
     /// The number of key groups for which the linearizability search gave up.

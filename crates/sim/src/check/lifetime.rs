@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use super::violation::Violation;
 use crate::fault::FaultKind;
-use crate::fault::kind::Tally;
+use crate::fault::kind::FaultCounts;
 use crate::history::{Command, History, Key, Operation, Outcome, Reply};
 
 /// The tolerance for rounding, because timestamps and expiry times are whole milliseconds.
@@ -18,16 +18,16 @@ const ROUNDING: Duration = Duration::from_millis(2);
 
 /// The operations on a key with a time to live.
 #[derive(Default)]
-struct Uses<'a> {
+struct KeyOperations<'a> {
     writes: Vec<(&'a Operation, Duration)>,
     reads: Vec<(&'a Operation, &'a Reply)>,
     /// Whether other kinds of operations also used the key, which excludes it from this check.
     mixed: bool,
 }
 
-/// Checks the expiry times in `history`, unless `tally` contains a clock fault.
-pub fn check(tally: &Tally, history: &History) -> Vec<Violation> {
-    if FaultKind::ALL.iter().any(|kind| kind.is_of_clocks() && tally.count(*kind) > 0) {
+/// Checks the expiry times in `history`, unless `fault_counts` contains a clock fault.
+pub fn check(fault_counts: &FaultCounts, history: &History) -> Vec<Violation> {
+    if FaultKind::ALL.iter().any(|kind| kind.is_of_clocks() && fault_counts.count(*kind) > 0) {
         return Vec::new();
     }
     let uses = uses(history);
@@ -35,8 +35,8 @@ pub fn check(tally: &Tally, history: &History) -> Vec<Violation> {
     judged.flat_map(|uses| uses.reads.iter().filter_map(|read| judge(uses, *read))).collect()
 }
 
-fn uses(history: &History) -> BTreeMap<&Key, Uses<'_>> {
-    let mut all: BTreeMap<&Key, Uses<'_>> = BTreeMap::new();
+fn uses(history: &History) -> BTreeMap<&Key, KeyOperations<'_>> {
+    let mut all: BTreeMap<&Key, KeyOperations<'_>> = BTreeMap::new();
     for operation in &history.operations {
         for (number, command) in operation.commands.iter().enumerate() {
             let uses = all.entry(command.key()).or_default();
@@ -58,7 +58,7 @@ fn uses(history: &History) -> BTreeMap<&Key, Uses<'_>> {
     all
 }
 
-fn judge(uses: &Uses<'_>, (read, reply): (&Operation, &Reply)) -> Option<Violation> {
+fn judge(uses: &KeyOperations<'_>, (read, reply): (&Operation, &Reply)) -> Option<Violation> {
     let before = uses.writes.iter().filter(|(write, _)| write.precedes(read));
     let before = before.filter(|(write, _)| write.replies().is_some());
     match reply {

@@ -18,7 +18,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
-use super::judgement::Judgement;
+use super::judgement::CheckResult;
 use super::model::Model;
 use super::violation::Violation;
 use super::witness;
@@ -28,8 +28,8 @@ use crate::history::{Command, History, Key, Operation, Outcome, Reply};
 const STEPS_MAX: u64 = 4_000_000;
 
 /// Checks the linearizability of `history`, one key group at a time.
-pub fn check(history: &History) -> Judgement {
-    let mut judgement = Judgement::default();
+pub fn check(history: &History) -> CheckResult {
+    let mut judgement = CheckResult::default();
     for group in groups(history) {
         match search(&group) {
             Verdict::Linearizable => {}
@@ -43,13 +43,13 @@ pub fn check(history: &History) -> Judgement {
 }
 
 /// Keys, and the operations that use them.
-struct Group<'a> {
+struct KeyGroup<'a> {
     keys: Vec<Key>,
     operations: Vec<&'a Operation>,
 }
 
 /// Groups the keys: two keys in one operation belong to the same group.
-fn groups(history: &History) -> Vec<Group<'_>> {
+fn groups(history: &History) -> Vec<KeyGroup<'_>> {
     let mut leaders: BTreeMap<Key, Key> = BTreeMap::new();
     for operation in &history.operations {
         let mut keys = operation.commands.iter().map(|command| leader(&leaders, command.key()));
@@ -60,10 +60,10 @@ fn groups(history: &History) -> Vec<Group<'_>> {
             leaders.insert(other, Rc::clone(&first));
         }
     }
-    let mut groups: BTreeMap<Key, Group<'_>> = BTreeMap::new();
+    let mut groups: BTreeMap<Key, KeyGroup<'_>> = BTreeMap::new();
     let witnessed = witness::keys(history);
     for key in history.keys().into_iter().filter(|key| !witnessed.contains(key)) {
-        let empty = || Group { keys: Vec::new(), operations: Vec::new() };
+        let empty = || KeyGroup { keys: Vec::new(), operations: Vec::new() };
         groups.entry(leader(&leaders, &key)).or_insert_with(empty).keys.push(key);
     }
     for operation in &history.operations {
@@ -103,7 +103,7 @@ enum Step {
 }
 
 /// The events, as a linked list from which operations can be removed and put back.
-struct Chain {
+struct EventList {
     steps: Vec<Step>,
     /// The index of the next step plus one; 0 is the head.
     next: Vec<usize>,
@@ -112,7 +112,7 @@ struct Chain {
     return_at: Vec<Option<usize>>,
 }
 
-impl Chain {
+impl EventList {
     fn new(operations: &[&Operation]) -> Self {
         let mut events = Vec::new();
         for (number, operation) in operations.iter().enumerate() {
@@ -195,9 +195,9 @@ impl Chain {
 
 /// A bit set of the operations that the search has ordered so far.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
-struct Placed(Vec<u64>);
+struct LinearizedSet(Vec<u64>);
 
-impl Placed {
+impl LinearizedSet {
     fn flip(&mut self, number: usize) {
         if let Some(word) = self.0.get_mut(number / 64) {
             *word ^= 1 << (number % 64);
@@ -210,22 +210,22 @@ impl Placed {
 }
 
 /// The longest valid order that the search has found, which is reported on failure.
-struct Furthest {
+struct LongestPrefix {
     depth: usize,
     stuck: usize,
     model: Model,
 }
 
-fn search(group: &Group<'_>) -> Verdict {
+fn search(group: &KeyGroup<'_>) -> Verdict {
     let operations = &group.operations;
     let (duplicates, earlier) = (duplicates(operations), earlier(operations));
     let mut open = operations.iter().filter(|it| matches!(it.outcome, Outcome::Done(_))).count();
-    let mut chain = Chain::new(operations);
-    let mut placed = Placed(vec![0; operations.len().div_ceil(64)]);
+    let mut chain = EventList::new(operations);
+    let mut placed = LinearizedSet(vec![0; operations.len().div_ceil(64)]);
     let mut model = Model::new(group.keys.len());
-    let mut tried: BTreeSet<(Placed, Model)> = BTreeSet::new();
+    let mut tried: BTreeSet<(LinearizedSet, Model)> = BTreeSet::new();
     let mut stack: Vec<(usize, Model)> = Vec::new();
-    let mut furthest = Furthest { depth: 0, stuck: 0, model: model.clone() };
+    let mut furthest = LongestPrefix { depth: 0, stuck: 0, model: model.clone() };
     let mut place = chain.after(0);
     for _ in 0..STEPS_MAX {
         if open == 0 {
@@ -253,7 +253,8 @@ fn search(group: &Group<'_>) -> Verdict {
             }
             Some(Step::Return(number)) => {
                 if stack.len() >= furthest.depth {
-                    furthest = Furthest { depth: stack.len(), stuck: number, model: model.clone() };
+                    furthest =
+                        LongestPrefix { depth: stack.len(), stuck: number, model: model.clone() };
                 }
                 let Some((last, before)) = stack.pop() else {
                     return Verdict::Violated(evidence(group, &furthest));
@@ -273,7 +274,7 @@ fn search(group: &Group<'_>) -> Verdict {
 }
 
 /// The state after `operation`, if this operation can come next.
-fn execute(group: &Group<'_>, model: &Model, operation: &Operation) -> Option<Model> {
+fn execute(group: &KeyGroup<'_>, model: &Model, operation: &Operation) -> Option<Model> {
     let mut next = model.clone();
     let mut expected = operation.replies().map(|replies| replies.iter());
     for command in &operation.commands {
@@ -338,7 +339,7 @@ fn earlier(operations: &[&Operation]) -> Vec<Vec<usize>> {
 /// The number of operations to show on each side of the operation that could not be ordered.
 const EVIDENCE_OPERATIONS: usize = 24;
 
-fn evidence(group: &Group<'_>, furthest: &Furthest) -> String {
+fn evidence(group: &KeyGroup<'_>, furthest: &LongestPrefix) -> String {
     let keys: Vec<&str> = group.keys.iter().map(AsRef::as_ref).collect();
     let mut text = format!(
         "no order explains {}: {} of {} operations placed, then {}; stuck at",

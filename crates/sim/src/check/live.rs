@@ -34,7 +34,7 @@ pub const IN_DOUBT_AND_LOST: [&str; 2] = ["may have lost the end of its log", "n
 
 /// How long the cluster needed for each step of its recovery, from the first request on.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Healing {
+pub struct RecoveryTimes {
     /// The time from the end of all faults until a write sent after that point was acknowledged.
     pub resumed: Option<Duration>,
     /// The time until the probe's first write was acknowledged.
@@ -45,7 +45,7 @@ pub struct Healing {
     pub orders: Option<Duration>,
 }
 
-impl Healing {
+impl RecoveryTimes {
     /// Computes the recovery times from `progress`, relative to the first request at `asked`.
     pub fn new(asked: SimTime, progress: Progress, orders: Option<SimTime>) -> Self {
         let after = |at: Option<SimTime>| at.map(|at| at - asked);
@@ -71,7 +71,11 @@ impl Healing {
 
 /// Checks that the cluster recovered in time. `progress` is the probe's state when the time limit
 /// ended, and `order` is the operator request that was still unfinished.
-pub fn check(healing: Healing, progress: Progress, order: Option<&Request>) -> Vec<Violation> {
+pub fn check(
+    healing: RecoveryTimes,
+    progress: Progress,
+    order: Option<&Request>,
+) -> Vec<Violation> {
     let mut violations = Vec::new();
     let mut tell = |evidence: String| violations.push(Violation::new("live", evidence));
     match healing.first_write {

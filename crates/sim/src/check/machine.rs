@@ -22,21 +22,21 @@ pub struct State {
 
 /// The first member that reported its state at an index, and that state.
 #[derive(Clone, Copy, Debug)]
-struct First {
+struct FirstReport {
     node: NodeId,
     state: State,
 }
 
 /// The entries and states that the members have reported, by log index.
 #[derive(Debug, Default)]
-pub struct Machines {
+pub struct StateReports {
     terms: BTreeMap<Index, Term>,
-    states: BTreeMap<Index, First>,
+    states: BTreeMap<Index, FirstReport>,
     /// The last index that a member has applied since it started or received a snapshot.
     applied: BTreeMap<NodeId, Index>,
 }
 
-impl Machines {
+impl StateReports {
     /// Records the state with which `node` has started, or which it has installed from a snapshot.
     pub fn stood(&mut self, node: NodeId, index: Index, state: State) -> Option<Violation> {
         self.applied.insert(node, index);
@@ -84,7 +84,7 @@ impl Machines {
 
     /// Compares the state of `node` at `index` with the first state reported for that index.
     pub fn compare(&mut self, node: NodeId, index: Index, state: State) -> Option<Violation> {
-        let first = self.states.entry(index).or_insert(First { node, state });
+        let first = self.states.entry(index).or_insert(FirstReport { node, state });
         first.state.content = first.state.content.or(state.content);
         let differs = first.state.digest != state.digest
             || state.content.is_some_and(|content| first.state.content != Some(content));

@@ -12,13 +12,13 @@ use std::collections::BTreeMap;
 
 use super::violation::Violation;
 use super::writers::Writers;
-use crate::history::{Asker, Command, History, Key, Operation, Reply, Value};
+use crate::history::{ClientId, Command, History, Key, Operation, Reply, Value};
 
 /// A session and its connection. The connection is 0 unless the session uses stale reads.
 type SessionKey = (u32, u64);
 
 fn who(operation: &Operation) -> SessionKey {
-    let Asker { session, connection, stale, .. } = operation.asker;
+    let ClientId { session, connection, stale, .. } = operation.client_id;
     (session, if stale { connection } else { 0 })
 }
 

@@ -3,10 +3,10 @@
 //! unforeseen state.
 
 use super::violation::Violation;
-use crate::world::Ending;
+use crate::world::ExitReason;
 
 /// Reports a violation if the process of node `name` ended with a panic.
-pub fn check(name: &str, ending: &Ending) -> Option<Violation> {
-    let Ending::Panicked(message) = ending else { return None };
+pub fn check(name: &str, ending: &ExitReason) -> Option<Violation> {
+    let ExitReason::Panicked(message) = ending else { return None };
     Some(Violation::new("no panic", format!("{name} panicked: {message}")))
 }

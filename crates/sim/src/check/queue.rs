@@ -9,7 +9,7 @@ use crate::world::SimTime;
 
 /// The outcome of a push.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Pushed {
+pub enum PushOutcome {
     /// The push was acknowledged.
     Done,
     /// The push was refused, and must not have taken effect.
@@ -22,7 +22,7 @@ pub enum Pushed {
 #[derive(Clone, Debug, Default)]
 pub struct Queues {
     /// The elements that were pushed.
-    pub pushed: BTreeMap<String, Pushed>,
+    pub pushed: BTreeMap<String, PushOutcome>,
     /// The elements that clients have received from a pop.
     pub popped: Vec<String>,
     /// When each push was sent. An element without a time counts as sent before every death.
@@ -40,13 +40,15 @@ pub fn check(queues: &Queues) -> Vec<Violation> {
     for element in queues.popped.iter().chain(&queues.left) {
         let why = match queues.pushed.get(element) {
             None => "was pushed by nobody",
-            Some(Pushed::Refused) => "was refused",
-            Some(Pushed::Done | Pushed::Unknown) if !seen.insert(element) => "is there twice",
-            Some(Pushed::Done | Pushed::Unknown) => continue,
+            Some(PushOutcome::Refused) => "was refused",
+            Some(PushOutcome::Done | PushOutcome::Unknown) if !seen.insert(element) => {
+                "is there twice"
+            }
+            Some(PushOutcome::Done | PushOutcome::Unknown) => continue,
         };
         violations.push(Violation::new("queue", format!("{element} {why}")));
     }
-    let acknowledged = queues.pushed.iter().filter(|(_, pushed)| **pushed == Pushed::Done);
+    let acknowledged = queues.pushed.iter().filter(|(_, pushed)| **pushed == PushOutcome::Done);
     let sent_at = |element| queues.sent_at.get(element).copied().unwrap_or(SimTime::ZERO);
     let missing: BTreeSet<_> = acknowledged
         .filter(|(element, _)| !seen.contains(element))
@@ -69,7 +71,8 @@ mod tests {
     use super::*;
 
     fn queues(popped: &[&str], interrupted: usize, left: &[&str]) -> Queues {
-        let pushed = [("a", Pushed::Done), ("b", Pushed::Unknown), ("c", Pushed::Refused)];
+        let pushed =
+            [("a", PushOutcome::Done), ("b", PushOutcome::Unknown), ("c", PushOutcome::Refused)];
         let owned = |all: &[&str]| all.iter().map(|one| (*one).to_owned()).collect();
         Queues {
             pushed: pushed.map(|(element, how)| (element.to_owned(), how)).into(),

@@ -8,11 +8,11 @@ mod witness;
 
 use super::linearizable;
 use super::*;
-use crate::history::{Asker, Command, Condition, Outcome, Repeat, Reply};
-use crate::world::{Chance, SimTime};
+use crate::history::{ClientId, Command, Condition, Outcome, RepeatedWrite, Reply};
+use crate::world::{Random, SimTime};
 
-fn asker(session: u32) -> Asker {
-    Asker { session, ..Asker::default() }
+fn client_id(session: u32) -> ClientId {
+    ClientId { session, ..ClientId::default() }
 }
 
 /// Parses a history with one operation per line: session, call time, return time and command, as in
@@ -26,17 +26,17 @@ fn history(lines: &[&str]) -> History {
         let words: Vec<&str> = line.split_whitespace().collect();
         let times: Vec<u64> = words[..3].iter().map(|word| word.parse().unwrap()).collect();
         let session = u32::try_from(times[0]).unwrap();
-        let asker = Asker { session, stale, connection: 1, ..Asker::default() };
-        events.push((times[1], number, true, last, asker, words[3..].to_vec()));
-        events.push((times[2], number, false, last, asker, words[3..].to_vec()));
+        let client_id = ClientId { session, stale, connection: 1, ..ClientId::default() };
+        events.push((times[1], number, true, last, client_id, words[3..].to_vec()));
+        events.push((times[2], number, false, last, client_id, words[3..].to_vec()));
     }
     events.sort_by_key(|event| event.0);
     let mut history = History::default();
     let mut ids = vec![0; lines.len()];
-    for (at, number, is_call, last, asker, words) in events {
+    for (at, number, is_call, last, client_id, words) in events {
         let split = words.iter().position(|word| ["->", "?", "!"].contains(word)).unwrap();
         if is_call {
-            ids[number] = history.call(SimTime(at), asker, vec![command(&words[..split])]);
+            ids[number] = history.call(SimTime(at), client_id, vec![command(&words[..split])]);
         } else {
             history.finish(SimTime(at), ids[number], outcome(words[split], words.get(split + 1)));
         }
@@ -232,11 +232,14 @@ fn unexpected_reply_is_found() {
 fn transactions_are_checked_atomically() {
     let multi = |value: &str| ["x", "y"].map(|key| Command::Set(key.into(), value.into())).to_vec();
     let mut history = History::default();
-    let write = history.call(SimTime(1), asker(0), multi("a"));
+    let write = history.call(SimTime(1), client_id(0), multi("a"));
     history.finish(SimTime(2), write, Outcome::Done(vec![Reply::Ok, Reply::Ok]));
-    let write = history.call(SimTime(3), asker(0), multi("b"));
-    let read =
-        history.call(SimTime(4), asker(1), ["x", "y"].map(|key| Command::Get(key.into())).to_vec());
+    let write = history.call(SimTime(3), client_id(0), multi("b"));
+    let read = history.call(
+        SimTime(4),
+        client_id(1),
+        ["x", "y"].map(|key| Command::Get(key.into())).to_vec(),
+    );
     let (a, b) = (Reply::Value("a".into()), Reply::Value("b".into()));
     history.finish(SimTime(5), read, Outcome::Done(vec![b.clone(), a]));
     history.finish(SimTime(6), write, Outcome::Done(vec![Reply::Ok, Reply::Ok]));
@@ -257,8 +260,8 @@ fn write_skew_between_watched_transactions_is_found() {
     let mut both = history(&setup);
     let committed =
         |guard: &str| Outcome::Done(vec![Reply::Ok, Reply::Value(format!("{guard}0").into())]);
-    let one = both.call(SimTime(5), asker(1), guarded("x", "x1", "y"));
-    let two = both.call(SimTime(6), asker(2), guarded("y", "y1", "x"));
+    let one = both.call(SimTime(5), client_id(1), guarded("x", "x1", "y"));
+    let two = both.call(SimTime(6), client_id(2), guarded("y", "y1", "x"));
     both.finish(SimTime(7), one, committed("y"));
     both.finish(SimTime(8), two, Outcome::NotApplied("aborted".into()));
     assert_eq!(linearizable::check(&both).violations.len(), 0);
@@ -276,7 +279,7 @@ fn transactions_of_mixed_commands_are_checked_atomically() {
             Command::Get("x".into()),
             Command::Incr("n".into()),
         ];
-        let id = history.call(SimTime(3), asker(1), commands);
+        let id = history.call(SimTime(3), client_id(1), commands);
         history.finish(SimTime(4), id, Outcome::Done(replies.to_vec()));
         linearizable::check(&history).violations.len()
     };
@@ -289,7 +292,7 @@ fn transactions_of_mixed_commands_are_checked_atomically() {
 /// Generates a history of a correct server: each operation takes effect atomically between its call
 /// and its return. An operation with an unknown outcome may also take effect later or never.
 fn correct(seed: u64, length: u64) -> History {
-    let mut chance = Chance::new(seed, "history");
+    let mut random = Random::new(seed, "history");
     let mut model = model::Model::new(2);
     let keys: [crate::history::Key; 2] = ["x".into(), "n".into()];
     let mut history = History::default();
@@ -297,19 +300,19 @@ fn correct(seed: u64, length: u64) -> History {
     let mut open: Vec<Option<(usize, Option<Vec<Reply>>)>> = vec![None; 5];
     let mut late: Vec<usize> = Vec::new();
     for now in 1..length {
-        let session = chance.index(open.len());
+        let session = random.index(open.len());
         match open[session].take() {
             None => {
                 let number = u32::try_from(session).unwrap();
-                let command = draw(&mut chance, now);
+                let command = draw(&mut random, now);
                 open[session] =
-                    Some((history.call(SimTime(now), asker(number), vec![command]), None));
+                    Some((history.call(SimTime(now), client_id(number), vec![command]), None));
             }
-            Some((id, None)) if chance.one_in(12) => {
+            Some((id, None)) if random.one_in(12) => {
                 history.finish(SimTime(now), id, Outcome::Unknown("lost".into()));
                 late.push(id);
             }
-            Some((id, None)) if chance.one_in(12) => {
+            Some((id, None)) if random.one_in(12) => {
                 history.finish(SimTime(now), id, Outcome::NotApplied("refused".into()));
             }
             Some((id, None)) => {
@@ -318,25 +321,25 @@ fn correct(seed: u64, length: u64) -> History {
             }
             Some((id, Some(replies))) => history.finish(SimTime(now), id, Outcome::Done(replies)),
         }
-        if chance.one_in(10) && !late.is_empty() {
-            let id = late.swap_remove(chance.index(late.len()));
+        if random.one_in(10) && !late.is_empty() {
+            let id = late.swap_remove(random.index(late.len()));
             model.execute(&keys, &history.operations[id].commands[0]);
         }
     }
     history
 }
 
-fn draw(chance: &mut Chance, now: u64) -> Command {
+fn draw(random: &mut Random, now: u64) -> Command {
     let x = || "x".into();
-    match chance.below(8) {
-        0..=2 => Command::Get(if chance.one_in(3) { "n".into() } else { x() }),
+    match random.below(8) {
+        0..=2 => Command::Get(if random.one_in(3) { "n".into() } else { x() }),
         3 | 4 => Command::Set(x(), format!("v{now}").into()),
         5 => Command::SetIfEq {
             key: x(),
-            expected: format!("v{}", now.saturating_sub(chance.below(30))).into(),
+            expected: format!("v{}", now.saturating_sub(random.below(30))).into(),
             value: format!("v{now}").into(),
         },
-        6 if chance.one_in(3) => Command::Del(x()),
+        6 if random.one_in(3) => Command::Del(x()),
         _ => Command::Incr("n".into()),
     }
 }
@@ -345,7 +348,7 @@ fn draw(chance: &mut Chance, now: u64) -> Command {
 fn correct_server_always_passes() {
     for seed in 0..150 {
         let judgement = judge(&correct(seed, 900));
-        assert_eq!(judgement, Judgement::default(), "seed {seed}");
+        assert_eq!(judgement, CheckResult::default(), "seed {seed}");
     }
 }
 
@@ -354,13 +357,13 @@ fn changed_reply_is_found() {
     let (mut changed, mut found) = (0, 0);
     for seed in 0..100 {
         let mut history = correct(seed, 900);
-        let mut chance = Chance::new(seed, "mutation");
+        let mut random = Random::new(seed, "mutation");
         let reads: Vec<usize> = (0..history.operations.len())
             .filter(|id| matches!(history.operations[*id].commands[0], Command::Get(_)))
             .filter(|id| matches!(history.operations[*id].replies(), Some([Reply::Value(_)])))
             .collect();
         // Replace the reply of a read with that of a much earlier read.
-        let (one, two) = (*chance.pick(&reads).unwrap(), *chance.pick(&reads).unwrap());
+        let (one, two) = (*random.pick(&reads).unwrap(), *random.pick(&reads).unwrap());
         let (early, late) = (one.min(two), one.max(two));
         let (old, new) = (&history.operations[early], &history.operations[late]);
         if old.outcome == new.outcome || old.commands != new.commands || late < early + 60 {
@@ -387,14 +390,14 @@ fn many_unknown_increments_do_not_stop_the_search() {
 #[test]
 fn key_must_exist_until_its_ttl_elapses_and_no_longer() {
     use crate::fault::FaultKind;
-    use crate::fault::kind::Tally;
+    use crate::fault::kind::FaultCounts;
     let ms = |ms: u64| ms * 1_000_000;
     let judged = |from: u64, to: u64, reply: &str, wrong: Option<FaultKind>| {
-        let mut tally = Tally::default();
-        wrong.into_iter().for_each(|kind| tally.add(kind));
+        let mut fault_counts = FaultCounts::default();
+        wrong.into_iter().for_each(|kind| fault_counts.add(kind));
         let read = format!("1 {} {} GET t -> {reply}", ms(from), ms(to));
         let write = format!("0 {} {} SET t a~ PX 100 -> OK", ms(10), ms(20));
-        lifetime::check(&tally, &history(&[write.as_str(), read.as_str()])).len()
+        lifetime::check(&fault_counts, &history(&[write.as_str(), read.as_str()])).len()
     };
     assert_eq!(judged(30, 40, "nil", None), 1, "gone, and set to last until 110 at the least");
     assert_eq!(judged(30, 111, "nil", None), 0, "its time may have come");

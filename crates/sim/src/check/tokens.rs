@@ -17,14 +17,14 @@ use std::collections::{BTreeMap, BTreeSet};
 
 pub use self::losses::Incidents;
 use super::violation::Violation;
-use crate::ledger::{Answer, Container, Effect, Ledger, Record, Shape, Token};
+use crate::ledger::{Answer, Container, ContainerKind, Effect, Record, RequestLog, Token};
 
 /// The number of violations of each property that are reported. Further ones have the same cause.
 const REPORTED_MAX: usize = 3;
 
 /// The requests that have used one container.
 #[derive(Default)]
-struct Uses<'a> {
+struct ContainerOps<'a> {
     puts: BTreeMap<Token, &'a Record>,
     takes: Vec<(&'a Record, Effect)>,
     counts: Vec<&'a Record>,
@@ -34,7 +34,7 @@ struct Uses<'a> {
     last: Option<&'a Record>,
 }
 
-impl<'a> Uses<'a> {
+impl<'a> ContainerOps<'a> {
     fn deliveries(&self) -> impl Iterator<Item = &'a Record> {
         self.takes.iter().map(|(record, _)| *record)
     }
@@ -46,8 +46,8 @@ impl<'a> Uses<'a> {
     }
 }
 
-fn uses_by_container(ledger: &Ledger) -> BTreeMap<&Container, Uses<'_>> {
-    let mut all: BTreeMap<&Container, Uses<'_>> = BTreeMap::new();
+fn uses_by_container(ledger: &RequestLog) -> BTreeMap<&Container, ContainerOps<'_>> {
+    let mut all: BTreeMap<&Container, ContainerOps<'_>> = BTreeMap::new();
     for record in &ledger.records {
         for (container, effect) in &record.effects {
             let uses = all.entry(container).or_default();
@@ -66,15 +66,15 @@ fn uses_by_container(ledger: &Ledger) -> BTreeMap<&Container, Uses<'_>> {
 }
 
 /// Checks every request in `ledger`. `incidents` are the events that limit a guarantee.
-pub fn check(ledger: &Ledger, incidents: &Incidents) -> Vec<Violation> {
+pub fn check(ledger: &RequestLog, incidents: &Incidents) -> Vec<Violation> {
     let unexpected = ledger.records.iter().filter(|it| matches!(it.answer, Answer::Unexpected(_)));
     let mut found = Vec::from_iter(unexpected.map(|it| Violation::new("replies", it.to_string())));
     let containers = uses_by_container(ledger);
-    let readers = containers.values().flat_map(Uses::readers);
+    let readers = containers.values().flat_map(ContainerOps::readers);
     let seen: BTreeSet<Token> = readers.flat_map(Record::tokens).copied().collect();
     for (container, uses) in &containers {
         found.extend(refused_tokens(uses));
-        if container.shape == Shape::Channel && incidents.repeats_frames {
+        if container.shape == ContainerKind::Channel && incidents.repeats_frames {
             continue;
         }
         found.extend(duplicates(container.shape, uses));
@@ -90,7 +90,7 @@ pub fn check(ledger: &Ledger, incidents: &Incidents) -> Vec<Violation> {
     found
 }
 
-fn refused_tokens(uses: &Uses<'_>) -> Vec<Violation> {
+fn refused_tokens(uses: &ContainerOps<'_>) -> Vec<Violation> {
     let mut found = Vec::new();
     for reader in uses.readers() {
         for token in reader.tokens() {
@@ -107,12 +107,16 @@ fn refused_tokens(uses: &Uses<'_>) -> Vec<Violation> {
     found
 }
 
-fn duplicates(shape: Shape, uses: &Uses<'_>) -> Vec<Violation> {
+fn duplicates(shape: ContainerKind, uses: &ContainerOps<'_>) -> Vec<Violation> {
     // Each group of replies may contain a token only once.
     let groups: Vec<Vec<&Record>> = match shape {
-        Shape::Channel => uses.subscriptions.iter().map(|it| vec![*it]).collect(),
-        Shape::Stream => vec![uses.deliveries().collect(), Vec::from_iter(uses.last)],
-        Shape::Log | Shape::Queue | Shape::SortedQueue | Shape::StoredSet | Shape::Index => {
+        ContainerKind::Channel => uses.subscriptions.iter().map(|it| vec![*it]).collect(),
+        ContainerKind::Stream => vec![uses.deliveries().collect(), Vec::from_iter(uses.last)],
+        ContainerKind::Log
+        | ContainerKind::Queue
+        | ContainerKind::SortedQueue
+        | ContainerKind::StoredSet
+        | ContainerKind::Index => {
             vec![uses.deliveries().chain(uses.last).collect()]
         }
     };

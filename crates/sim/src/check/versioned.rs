@@ -18,7 +18,7 @@ use std::ops::RangeInclusive;
 
 use quorate_api::versioned::{Event, KeyRange, KeyValue};
 
-use self::truth::Truth;
+use self::truth::TrueHistory;
 use super::violation::Violation;
 use crate::world::SimTime;
 
@@ -62,7 +62,7 @@ pub struct Lease {
 
 /// A period in which one client held the lock.
 #[derive(Clone, Copy, Debug)]
-pub struct Hold {
+pub struct LockPeriod {
     /// The fencing token.
     pub token: i64,
     /// The holder's lease. The period ends at the lease's `promised_until` at the latest.
@@ -75,7 +75,7 @@ pub struct Hold {
 
 /// Everything that the clients of versioned keys have observed.
 #[derive(Clone, Debug, Default)]
-pub struct Record {
+pub struct Observations {
     /// The highest revision that any client has seen.
     pub highest: i64,
     /// The events of each acknowledged write, made from its request and its response.
@@ -87,14 +87,14 @@ pub struct Record {
     /// The leases, by their ids.
     pub leases: BTreeMap<i64, Lease>,
     /// The periods in which the lock was held, sorted by start time.
-    pub holds: Vec<Hold>,
+    pub holds: Vec<LockPeriod>,
     /// The violations that the clients detected during the run.
     pub violations: Vec<Violation>,
 }
 
 /// Whether the drift of every clock stayed within the allowed limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Clocks {
+pub enum ClockDrift {
     /// All clocks stayed within the limit.
     Bounded,
     /// Some clocks may have run too fast, so leases may expire early.
@@ -102,12 +102,12 @@ pub enum Clocks {
 }
 
 /// Checks the recorded watch responses and lists, and also leases and locks if drift was bounded.
-pub fn check(record: &Record, clocks: Clocks) -> Vec<Violation> {
-    let (truth, mut all) = Truth::of(record);
+pub fn check(record: &Observations, clocks: ClockDrift) -> Vec<Violation> {
+    let (true_history, mut all) = TrueHistory::of(record);
     all.extend(record.violations.iter().cloned());
-    all.extend(record.deliveries.iter().filter_map(|it| delivery(&truth, it)));
-    all.extend(record.lists.iter().filter_map(|it| list(&truth, it)));
-    if clocks == Clocks::Bounded {
+    all.extend(record.deliveries.iter().filter_map(|it| delivery(&true_history, it)));
+    all.extend(record.lists.iter().filter_map(|it| list(&true_history, it)));
+    if clocks == ClockDrift::Bounded {
         all.extend(record.leases.iter().filter_map(|(id, it)| lease(*id, it)));
         all.extend(lock(record));
     }
@@ -120,9 +120,10 @@ pub fn check(record: &Record, clocks: Clocks) -> Vec<Violation> {
     all
 }
 
-fn delivery(truth: &Truth<'_>, delivery: &Delivery) -> Option<Violation> {
+fn delivery(true_history: &TrueHistory<'_>, delivery: &Delivery) -> Option<Violation> {
     let Delivery { range, revisions, events, prev_kv } = delivery;
-    let within = truth.events(revisions.clone()).filter(|event| range.contains(&event.kv.key));
+    let within =
+        true_history.events(revisions.clone()).filter(|event| range.contains(&event.kv.key));
     let wanted: Vec<_> = within.map(|event| (event.kind, &event.kv)).collect();
     let mut got: Vec<_> = events.iter().map(|event| (event.kind, &event.kv)).collect();
     let is_in_order = got.is_sorted_by_key(|(_, kv)| kv.mod_revision);
@@ -130,7 +131,7 @@ fn delivery(truth: &Truth<'_>, delivery: &Delivery) -> Option<Violation> {
     got.sort_by_key(|(_, kv)| (kv.mod_revision, &kv.key));
     // Every revision after the first must contain at least one change.
     let has_hole = *range == KeyRange::all()
-        && revisions.clone().any(|revision| revision > 1 && truth.is_empty(revision));
+        && revisions.clone().any(|revision| revision > 1 && true_history.is_empty(revision));
     if got != wanted || !is_in_order || has_hole {
         let property = if events.is_empty() { "progress" } else { "watch" };
         let evidence =
@@ -138,13 +139,17 @@ fn delivery(truth: &Truth<'_>, delivery: &Delivery) -> Option<Violation> {
         return Some(Violation::new(property, evidence));
     }
     events.iter().find_map(|event| {
-        let before = truth.value_at(&event.kv.key, event.kv.mod_revision - 1)?.filter(|_| *prev_kv);
+        let before =
+            true_history.value_at(&event.kv.key, event.kv.mod_revision - 1)?.filter(|_| *prev_kv);
         (event.prev_kv.as_ref() != before)
             .then(|| Violation::new("previous value", format!("{event:?}, but it was {before:?}")))
     })
 }
 
-fn list(truth: &Truth<'_>, List { range, revision, pages }: &List) -> Option<Violation> {
+fn list(
+    true_history: &TrueHistory<'_>,
+    List { range, revision, pages }: &List,
+) -> Option<Violation> {
     let wrong = |why| Some(Violation::new("list", format!("{range:?} at {revision}: {why}")));
     let listed: Vec<&KeyValue> = pages.iter().flat_map(|(_, page)| page).collect();
     let mut left = listed.len();
@@ -157,10 +162,10 @@ fn list(truth: &Truth<'_>, List { range, revision, pages }: &List) -> Option<Vio
     if !listed.is_sorted_by(|a, b| a.key < b.key) {
         return wrong(format!("the keys are not in order: {listed:?}"));
     }
-    let keys = truth.keys().filter(|key| range.contains(key));
+    let keys = true_history.keys().filter(|key| range.contains(key));
     keys.chain(listed.iter().map(|kv| &kv.key)).find_map(|key| {
         let (got, wanted) =
-            (listed.iter().find(|kv| kv.key == key), truth.value_at(key, *revision)?);
+            (listed.iter().find(|kv| kv.key == key), true_history.value_at(key, *revision)?);
         if got.copied() == wanted { None } else { wrong(format!("{got:?}, but it was {wanted:?}")) }
     })
 }
@@ -171,7 +176,7 @@ fn lease(id: i64, lease: &Lease) -> Option<Violation> {
     (gone_at < until && !lease.is_revoked).then(|| Violation::new("lease", evidence))
 }
 
-fn lock(record: &Record) -> Option<Violation> {
+fn lock(record: &Observations) -> Option<Violation> {
     let mut holds = record.holds.iter().filter_map(|hold| {
         let promised = record.leases.get(&hold.lease)?.promised_until?;
         let until = hold.until.map_or(promised, |until| until.min(promised));

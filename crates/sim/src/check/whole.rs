@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 
 use super::violation::Violation;
 use crate::fault::FaultKind;
-use crate::fault::kind::Tally;
+use crate::fault::kind::FaultCounts;
 
 /// The message that the simulator records when a node finds corruption at startup and knows no
 /// other node to fetch its state from.
@@ -19,9 +19,9 @@ pub const REFUSED: &str = "not started: damage, and nobody to fetch the state fr
 /// The prefixes of the messages that report corruption.
 const SAID: &[&str] = &["damage found", REFUSED];
 
-/// Reports a corruption message in `said` if `tally` contains no fault that corrupts a disk.
-pub fn check(tally: &Tally, said: &BTreeMap<String, u64>) -> Option<Violation> {
-    if FaultKind::ALL.iter().any(|kind| kind.is_damage() && tally.count(*kind) > 0) {
+/// Reports a corruption message in `said` if `fault_counts` contains no fault that corrupts a disk.
+pub fn check(fault_counts: &FaultCounts, said: &BTreeMap<String, u64>) -> Option<Violation> {
+    if FaultKind::ALL.iter().any(|kind| kind.is_damage() && fault_counts.count(*kind) > 0) {
         return None;
     }
     let found = |line: &&String| SAID.iter().any(|words| line.starts_with(words));
@@ -36,7 +36,7 @@ mod tests {
     #[test]
     fn corruption_report_is_accepted_only_if_a_disk_was_corrupted() {
         let said = |words: &str| BTreeMap::from([(words.to_owned(), 1)]);
-        let (mut power, mut damage) = (Tally::default(), Tally::default());
+        let (mut power, mut damage) = (FaultCounts::default(), FaultCounts::default());
         power.add(FaultKind::PowerOffAll);
         damage.add(FaultKind::StrayWrite);
         for words in ["damage found; this node gives up its vote", REFUSED] {

@@ -30,10 +30,10 @@ mod line;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-use self::line::Line;
+use self::line::KeyHistory;
 use super::violation::Violation;
 use crate::history::{Command, Condition, History, Key, Operation, Outcome, Reply};
-use crate::shards::Order;
+use crate::shards::OrderingScope;
 
 /// The prefix of the keys whose values are returned with revisions.
 pub const REGISTERS: &str = "v.";
@@ -64,7 +64,7 @@ fn tells_revision(operation: &Operation) -> bool {
 
 /// The result of the witness check.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Witnessed {
+pub struct WitnessResult {
     /// The operations that no order explains.
     pub violations: Vec<Violation>,
     /// The number of operations with a known position in the order.
@@ -74,20 +74,20 @@ pub struct Witnessed {
 }
 
 /// Checks the linearizability of the counters and of the registers that have revisions.
-pub fn check(history: &History) -> Witnessed {
-    let mut orders: BTreeMap<Order, BTreeSet<&Key>> = BTreeMap::new();
+pub fn check(history: &History) -> WitnessResult {
+    let mut orders: BTreeMap<OrderingScope, BTreeSet<&Key>> = BTreeMap::new();
     for key in keys(history) {
         orders.entry(history.order_of(key)).or_default().insert(key);
     }
-    let mut found = Witnessed::default();
+    let mut found = WitnessResult::default();
     orders.values().for_each(|keys| check_order(history, keys, &mut found));
     found.violations.truncate(TOLD_MAX);
     found
 }
 
 /// Checks a set of keys whose writes share one total order.
-fn check_order(history: &History, judged: &BTreeSet<&Key>, found: &mut Witnessed) {
-    let mut lines: BTreeMap<&Key, Line<'_>> = BTreeMap::new();
+fn check_order(history: &History, judged: &BTreeSet<&Key>, found: &mut WitnessResult) {
+    let mut lines: BTreeMap<&Key, KeyHistory<'_>> = BTreeMap::new();
     let mut counters: BTreeMap<&Key, Vec<&Operation>> = BTreeMap::new();
     for operation in &history.operations {
         let key = operation.commands.first().map(Command::key);
@@ -135,11 +135,11 @@ enum PositionRange<'a> {
     /// A read, in this half-open range of positions.
     Within(u64, u64),
     /// Any position at which the key is absent.
-    Absent(&'a Line<'a>),
+    Absent(&'a KeyHistory<'a>),
     /// Any position at which the key exists.
-    Present(&'a Line<'a>),
+    Present(&'a KeyHistory<'a>),
     /// Any position at which the key does not have this revision.
-    Not(&'a Line<'a>, u64),
+    Not(&'a KeyHistory<'a>, u64),
 }
 
 impl fmt::Display for PositionRange<'_> {
@@ -173,7 +173,7 @@ impl PositionRange<'_> {
 
 /// Returns the positions that `operation` may have, or `None` if they are unknown.
 fn place<'a>(
-    line: &'a Line<'_>,
+    line: &'a KeyHistory<'_>,
     operation: &Operation,
     command: &Command,
 ) -> Option<PositionRange<'a>> {
@@ -206,18 +206,18 @@ struct Step<'a> {
 }
 
 /// The highest position assigned so far, and the operation at that position.
-type Floor<'a> = (u64, Option<&'a Operation>);
+type LowerBound<'a> = (u64, Option<&'a Operation>);
 
 /// The highest positions of the operations already sent on a connection. A later read must not
 /// precede the writes, and a later write must not precede any operation.
 #[derive(Clone, Copy, Default)]
-struct Sent<'a> {
-    writes: Floor<'a>,
-    all: Floor<'a>,
+struct SentPositions<'a> {
+    writes: LowerBound<'a>,
+    all: LowerBound<'a>,
 }
 
-impl<'a> Sent<'a> {
-    fn floor(self, operation: &Operation) -> Floor<'a> {
+impl<'a> SentPositions<'a> {
+    fn floor(self, operation: &Operation) -> LowerBound<'a> {
         if operation.commands.iter().all(Command::is_read) { self.writes } else { self.all }
     }
 
@@ -230,7 +230,7 @@ impl<'a> Sent<'a> {
     }
 }
 
-fn higher<'a>(one: Floor<'a>, other: Floor<'a>) -> Floor<'a> {
+fn higher<'a>(one: LowerBound<'a>, other: LowerBound<'a>) -> LowerBound<'a> {
     if other.0 > one.0 { other } else { one }
 }
 
@@ -247,8 +247,8 @@ fn sweep(steps: &[Step<'_>]) -> Vec<Violation> {
     }
     events.sort_unstable();
     let mut places: Vec<Option<u64>> = vec![None; steps.len()];
-    let mut floor: Floor<'_> = (0, None);
-    let mut sent: BTreeMap<(u32, u64), Sent<'_>> = BTreeMap::new();
+    let mut floor: LowerBound<'_> = (0, None);
+    let mut sent: BTreeMap<(u32, u64), SentPositions<'_>> = BTreeMap::new();
     let mut violations = Vec::new();
     for (_, number, is_call) in events {
         let (Some(step), Some(place)) = (steps.get(number), places.get_mut(number)) else {

@@ -12,8 +12,8 @@ use std::time::Duration;
 use quorate_env::{Env, Stream};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use super::{Clients, Trust, within};
-use crate::history::{Asker, Command, Key, OperationId, Outcome, Reply, Value};
+use super::{Clients, ReadLevel, within};
+use crate::history::{ClientId, Command, Key, OperationId, Outcome, Reply, Value};
 use crate::resp::{Frame, Reader, encode_request};
 use crate::shards::database;
 
@@ -34,7 +34,7 @@ const IN_PART: &str = "a divided write was done in part";
 
 /// A request that was sent and has no complete reply yet.
 #[derive(Clone)]
-struct UnderWay {
+struct InFlight {
     /// The history operation, or one operation per command if the keys span several slots.
     ids: Vec<OperationId>,
     commands: Vec<Command>,
@@ -44,7 +44,7 @@ struct UnderWay {
 
 /// A transaction under WATCH.
 #[derive(Clone, Debug)]
-pub struct Watched {
+pub struct WatchedTxn {
     /// The key that the transaction writes if no other client has changed it.
     pub write: Key,
     /// The new value.
@@ -57,9 +57,9 @@ pub struct Watched {
 pub struct Connection {
     stream: Box<dyn Stream>,
     reader: Reader,
-    asker: Asker,
+    client_id: ClientId,
     /// Operations without a complete reply, the oldest first.
-    under_way: std::collections::VecDeque<UnderWay>,
+    under_way: std::collections::VecDeque<InFlight>,
     /// The database that is selected once all sent commands have executed.
     db: u8,
     /// Replies to the oldest operation that have already arrived.
@@ -73,16 +73,16 @@ impl std::fmt::Debug for Connection {
 }
 
 impl Connection {
-    /// Connects to `addr` and sets the read consistency level to `trust`.
-    pub async fn open(env: &Env, addr: &str, session: u32, trust: Trust) -> Option<Self> {
+    /// Connects to `addr` and sets the read consistency level to `read_level`.
+    pub async fn open(env: &Env, addr: &str, session: u32, read_level: ReadLevel) -> Option<Self> {
         let stream = within(env, CONNECT_LIMIT, env.net.connect(addr)).await?.ok()?;
-        let asker = trust.asker(session, env.rng.next_u64());
+        let client_id = read_level.client_id(session, env.rng.next_u64());
         let (reader, under_way) = (Reader::default(), Default::default());
-        let mut connection = Self { stream, reader, asker, under_way, db: 0, come: Vec::new() };
-        let words: &[&str] = match trust {
-            Trust::Quorum => return Some(connection),
-            Trust::Lease => &["CLIENT", "CONSISTENCY", "LEASE"],
-            Trust::Nobody => &["CLIENT", "CONSISTENCY", "STALE"],
+        let mut connection = Self { stream, reader, client_id, under_way, db: 0, come: Vec::new() };
+        let words: &[&str] = match read_level {
+            ReadLevel::Quorum => return Some(connection),
+            ReadLevel::Lease => &["CLIENT", "CONSISTENCY", "LEASE"],
+            ReadLevel::Nobody => &["CLIENT", "CONSISTENCY", "STALE"],
         };
         let agreed = async {
             let mut bytes = Vec::new();
@@ -156,14 +156,14 @@ impl Connection {
         let order = |command: &Command| clients.history.borrow().order_of(command.key());
         let ids = if commands.iter().map(order).min() == commands.iter().map(order).max() {
             encode_operation(&commands, into);
-            vec![clients.call(self.asker, commands.clone())]
+            vec![clients.call(self.client_id, commands.clone())]
         } else {
             let name = if commands.iter().all(Command::is_read) { "MGET" } else { "DEL" };
             let keys = commands.iter().map(|command| &**command.key());
             encode_request(&Vec::from_iter([name].into_iter().chain(keys)), into);
-            commands.iter().map(|it| clients.call(self.asker, vec![it.clone()])).collect()
+            commands.iter().map(|it| clients.call(self.client_id, vec![it.clone()])).collect()
         };
-        self.under_way.push_back(UnderWay { ids, commands, unrecorded });
+        self.under_way.push_back(InFlight { ids, commands, unrecorded });
     }
 
     /// Appends a SELECT if `key` is in another database; true if so.
@@ -204,9 +204,9 @@ impl Connection {
         &mut self,
         env: &Env,
         clients: &Clients,
-        watched: Watched,
+        watched: WatchedTxn,
     ) -> Option<Outcome> {
-        let Watched { write, value, guard } = watched;
+        let WatchedTxn { write, value, guard } = watched;
         let keys = || [Some(&write), guard.as_ref()].into_iter().flatten();
         let mut bytes = Vec::new();
         let words: Vec<&str> = ["WATCH"].into_iter().chain(keys().map(|key| &**key)).collect();
@@ -236,7 +236,7 @@ impl Connection {
         }
         encode_request(&["EXEC"], &mut bytes);
         let replies = commands.len() + 2;
-        let id = clients.call(self.asker, commands);
+        let id = clients.call(self.client_id, commands);
         let asked = async {
             self.stream.write_all(&bytes).await?;
             self.frames(replies).await.map(|mut frames| frames.pop())
@@ -268,7 +268,7 @@ impl Connection {
         clients: &Clients,
         outcomes: &mut Vec<(OperationId, Outcome)>,
     ) -> io::Result<()> {
-        while let Some(UnderWay { ids, commands, unrecorded }) = self.under_way.front().cloned() {
+        while let Some(InFlight { ids, commands, unrecorded }) = self.under_way.front().cloned() {
             // A transaction has one reply for MULTI, one for each command, and one for EXEC.
             let is_divided = ids.len() > 1;
             let count = if commands.len() == ids.len() { 1 } else { commands.len() + 2 };

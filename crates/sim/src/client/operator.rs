@@ -14,7 +14,7 @@ use quorate_env::{Env, Stream};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::within;
-use crate::check::votes::{self, Due};
+use crate::check::votes::{self, ExpectedRole};
 use crate::member::VOTES;
 use crate::resp::{Frame, Reader, encode_request};
 use crate::world::HostId;
@@ -37,7 +37,7 @@ const ABSENT: u32 = 12;
 
 /// Why a node is removed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Leaving {
+pub enum RemovalReason {
     /// The node is removed permanently.
     ForGood,
     /// The node will be replaced by another.
@@ -46,7 +46,7 @@ pub enum Leaving {
 
 /// A promotion or demotion of a member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Vote {
+pub enum RoleChange {
     /// The member is promoted to voter.
     Given,
     /// The member is demoted to learner.
@@ -55,7 +55,7 @@ pub enum Vote {
 
 /// A change to the shard layout.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Reshaping {
+pub enum LayoutChange {
     /// Split shards until the cluster has this many.
     Grow(u16),
     /// Move this slot to a new shard of its own.
@@ -76,7 +76,7 @@ pub enum Request {
         /// The member's name.
         name: String,
         /// The reason for the removal.
-        leaving: Leaving,
+        leaving: RemovalReason,
     },
     /// Replace a voter with a waiting node in one step. If that is not possible, only add the node.
     Succeed {
@@ -94,7 +94,7 @@ pub enum Request {
         /// The member's name.
         name: String,
         /// Whether to promote or demote the member.
-        vote: Vote,
+        vote: RoleChange,
     },
     /// Set a member policy with this many voters, which moves votes and leadership within a second.
     Policy(u64),
@@ -105,24 +105,24 @@ pub enum Request {
     /// Transfer leadership, to the member with this name or to any suitable one.
     Transfer(Option<String>),
     /// Change the shard layout, unless the cluster refuses the first few attempts.
-    Reshape(Reshaping),
+    Reshape(LayoutChange),
 }
 
 /// The result of an operator request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verdict {
     /// The node was removed.
-    Gone(HostId, Leaving),
+    Gone(HostId, RemovalReason),
     /// The node is not a member, but may still become one if it was about to join.
-    NoMember(HostId, Leaving),
+    NoMember(HostId, RemovalReason),
     /// The voter was replaced by another node.
     Succeeded(HostId),
     /// A member was promoted or demoted.
-    Voted(Vote),
+    Voted(RoleChange),
     /// Leadership was transferred.
     HandedOver,
     /// A change of the shards was accepted.
-    Reshaped(Reshaping),
+    Reshaped(LayoutChange),
     /// The node is still a member.
     Stays(HostId),
 }
@@ -143,7 +143,7 @@ pub struct OperatorQueue {
     verdicts: Rc<RefCell<VecDeque<Verdict>>>,
     /// The last promotion or demotion of each member. `None` means that a request had an unknown
     /// outcome and may still take effect.
-    votes: Rc<RefCell<BTreeMap<String, Option<Vote>>>>,
+    votes: Rc<RefCell<BTreeMap<String, Option<RoleChange>>>>,
 }
 
 impl OperatorQueue {
@@ -185,12 +185,12 @@ impl OperatorQueue {
     }
 
     /// Returns the role that each member must have at the end, omitting uncertain cases.
-    pub fn due(&self) -> BTreeMap<String, Due> {
+    pub fn due(&self) -> BTreeMap<String, ExpectedRole> {
         let votes = self.votes.borrow();
         let due = |name: &String| match votes.get(name) {
             Some(None) => None,
-            Some(Some(Vote::Taken)) => Some((name.clone(), Due::None)),
-            Some(Some(Vote::Given)) | None => Some((name.clone(), Due::Vote)),
+            Some(Some(RoleChange::Taken)) => Some((name.clone(), ExpectedRole::None)),
+            Some(Some(RoleChange::Given)) | None => Some((name.clone(), ExpectedRole::Vote)),
         };
         self.electorate.borrow().iter().filter_map(due).collect()
     }
@@ -207,14 +207,14 @@ impl OperatorQueue {
 }
 
 /// The operator's main task.
-pub fn operator(office: OperatorQueue, env: Env) -> Task {
+pub fn operator(operator_queue: OperatorQueue, env: Env) -> Task {
     Box::pin(async move {
         loop {
-            let next = office.orders.borrow().front().cloned();
+            let next = operator_queue.orders.borrow().front().cloned();
             if let Some(request) = next {
-                let verdict = carry_out(&request, &env, &office).await;
-                office.verdicts.borrow_mut().extend(verdict);
-                office.orders.borrow_mut().pop_front();
+                let verdict = carry_out(&request, &env, &operator_queue).await;
+                operator_queue.verdicts.borrow_mut().extend(verdict);
+                operator_queue.orders.borrow_mut().pop_front();
             }
             env.clock.sleep(RETRY).await;
         }
@@ -222,7 +222,7 @@ pub fn operator(office: OperatorQueue, env: Env) -> Task {
 }
 
 /// A node's reply to an operator request.
-enum Answer {
+enum AdminOutcome {
     Done,
     /// The members, and whether each is a voter.
     Members(BTreeMap<String, bool>),
@@ -231,34 +231,38 @@ enum Answer {
     Unknown,
 }
 
-async fn carry_out(request: &Request, env: &Env, office: &OperatorQueue) -> Option<Verdict> {
+async fn carry_out(
+    request: &Request,
+    env: &Env,
+    operator_queue: &OperatorQueue,
+) -> Option<Verdict> {
     let (host, name, leaving) = match request {
         Request::Transfer(to) => {
             let words: Vec<&str> = ["TRANSFER"].into_iter().chain(to.as_deref()).collect();
-            let done = matches!(ask_anyone(env, office, &words).await, Answer::Done);
+            let done = matches!(ask_anyone(env, operator_queue, &words).await, AdminOutcome::Done);
             return done.then_some(Verdict::HandedOver);
         }
-        Request::Reshape(order) => return reshape(env, office, *order).await,
+        Request::Reshape(order) => return reshape(env, operator_queue, *order).await,
         Request::Forget(name) => {
-            forget(env, office, name).await;
+            forget(env, operator_queue, name).await;
             return None;
         }
         Request::Succeed { host, old, name, addr } => {
-            return Some(succeed(env, office, *host, [old, name, addr]).await);
+            return Some(succeed(env, operator_queue, *host, [old, name, addr]).await);
         }
         Request::Vote { name, vote } => {
-            return set_vote(env, office, name, *vote).await;
+            return set_vote(env, operator_queue, name, *vote).await;
         }
         Request::Policy(voters) => {
             let voters = voters.to_string();
             let words = ["POLICY", "voters", &voters, "replace-after", "1s", "lead-in", "z0"];
-            while !matches!(ask_anyone(env, office, &words).await, Answer::Done) {
+            while !matches!(ask_anyone(env, operator_queue, &words).await, AdminOutcome::Done) {
                 env.clock.sleep(RETRY).await;
             }
             return None;
         }
         Request::CheckVotes => {
-            check_votes(env, office).await;
+            check_votes(env, operator_queue).await;
             return None;
         }
         Request::Leave { host, name, leaving } => (*host, name, *leaving),
@@ -267,19 +271,19 @@ async fn carry_out(request: &Request, env: &Env, office: &OperatorQueue) -> Opti
     // may still do.
     let (mut in_doubt, mut refused) = (false, 0);
     loop {
-        match ask_anyone(env, office, &["LEAVE", name]).await {
-            Answer::Done => return Some(Verdict::Gone(host, leaving)),
-            Answer::Refused(text) if in_doubt && text.starts_with("no member") => {
+        match ask_anyone(env, operator_queue, &["LEAVE", name]).await {
+            AdminOutcome::Done => return Some(Verdict::Gone(host, leaving)),
+            AdminOutcome::Refused(text) if in_doubt && text.starts_with("no member") => {
                 return Some(Verdict::NoMember(host, leaving));
             }
-            Answer::Refused(_) if !in_doubt => {
+            AdminOutcome::Refused(_) if !in_doubt => {
                 refused += 1;
                 if refused == ATTEMPTS_MAX {
                     return Some(Verdict::Stays(host));
                 }
             }
-            Answer::Unknown => in_doubt = true,
-            Answer::Refused(_) | Answer::NotApplied | Answer::Members(_) => {}
+            AdminOutcome::Unknown => in_doubt = true,
+            AdminOutcome::Refused(_) | AdminOutcome::NotApplied | AdminOutcome::Members(_) => {}
         }
         env.clock.sleep(RETRY).await;
     }
@@ -287,18 +291,22 @@ async fn carry_out(request: &Request, env: &Env, office: &OperatorQueue) -> Opti
 
 /// Requests a shard change. The outcome may remain unknown, because the checks use the root group's
 /// actual layout.
-async fn reshape(env: &Env, office: &OperatorQueue, order: Reshaping) -> Option<Verdict> {
+async fn reshape(
+    env: &Env,
+    operator_queue: &OperatorQueue,
+    order: LayoutChange,
+) -> Option<Verdict> {
     let words = match order {
-        Reshaping::Grow(shards) => format!("GROW {shards} FORCE"),
-        Reshaping::SplitSlot(slot) => format!("SPLIT {slot}"),
-        Reshaping::Cancel => "CANCEL".to_owned(),
-        Reshaping::Balance => "BALANCE".to_owned(),
+        LayoutChange::Grow(shards) => format!("GROW {shards} FORCE"),
+        LayoutChange::SplitSlot(slot) => format!("SPLIT {slot}"),
+        LayoutChange::Cancel => "CANCEL".to_owned(),
+        LayoutChange::Balance => "BALANCE".to_owned(),
     };
     for _ in 0..RESHAPINGS_MAX {
-        match ask_anyone(env, office, &Vec::from_iter(words.split(' '))).await {
-            Answer::Done | Answer::Members(_) => return Some(Verdict::Reshaped(order)),
-            Answer::Unknown => break,
-            Answer::Refused(_) | Answer::NotApplied => env.clock.sleep(RETRY).await,
+        match ask_anyone(env, operator_queue, &Vec::from_iter(words.split(' '))).await {
+            AdminOutcome::Done | AdminOutcome::Members(_) => return Some(Verdict::Reshaped(order)),
+            AdminOutcome::Unknown => break,
+            AdminOutcome::Refused(_) | AdminOutcome::NotApplied => env.clock.sleep(RETRY).await,
         }
     }
     None
@@ -306,14 +314,19 @@ async fn reshape(env: &Env, office: &OperatorQueue, order: Reshaping) -> Option<
 
 /// Retries the replacement until the new node is a voter, either instead of the old node or, if
 /// that was not possible, in addition to it.
-async fn succeed(env: &Env, office: &OperatorQueue, host: HostId, names: [&str; 3]) -> Verdict {
+async fn succeed(
+    env: &Env,
+    operator_queue: &OperatorQueue,
+    host: HostId,
+    names: [&str; 3],
+) -> Verdict {
     let [old, name, addr] = names;
     // Wait for joining nodes first. They know only the addresses that they started with, and those
     // nodes could otherwise all be removed.
     loop {
-        if let Answer::Members(members) = ask_anyone(env, office, &["STATUS"]).await
+        if let AdminOutcome::Members(members) = ask_anyone(env, operator_queue, &["STATUS"]).await
             && members.contains_key(old)
-            && office.joining.borrow().iter().all(|name| members.contains_key(name))
+            && operator_queue.joining.borrow().iter().all(|name| members.contains_key(name))
         {
             break;
         }
@@ -325,16 +338,16 @@ async fn succeed(env: &Env, office: &OperatorQueue, host: HostId, names: [&str; 
         // The old node may have been demoted or lost its log. It then cannot be replaced in one
         // step.
         let words = if refused < ATTEMPTS_MAX { words } else { &["JOIN", name, addr] };
-        match ask_anyone(env, office, words).await {
-            Answer::Done => break,
-            Answer::Refused(_) => refused += 1,
-            Answer::NotApplied | Answer::Unknown | Answer::Members(_) => {}
+        match ask_anyone(env, operator_queue, words).await {
+            AdminOutcome::Done => break,
+            AdminOutcome::Refused(_) => refused += 1,
+            AdminOutcome::NotApplied | AdminOutcome::Unknown | AdminOutcome::Members(_) => {}
         }
         env.clock.sleep(RETRY).await;
     }
     loop {
-        let answer = ask_anyone(env, office, &["STATUS"]).await;
-        if let Answer::Members(members) = answer {
+        let answer = ask_anyone(env, operator_queue, &["STATUS"]).await;
+        if let AdminOutcome::Members(members) = answer {
             let votes = members.get(name) == Some(&true);
             // At the maximum number of voters, a node added beside the old one remains a learner.
             let settled = votes || refused >= ATTEMPTS_MAX && members.contains_key(name);
@@ -350,23 +363,28 @@ async fn succeed(env: &Env, office: &OperatorQueue, host: HostId, names: [&str; 
 
 /// Retries a promotion or demotion until it succeeds or has been refused too often. A refusal is a
 /// certain outcome: nothing has changed.
-async fn set_vote(env: &Env, office: &OperatorQueue, name: &str, vote: Vote) -> Option<Verdict> {
-    let word = if vote == Vote::Given { "PROMOTE" } else { "DEMOTE" };
+async fn set_vote(
+    env: &Env,
+    operator_queue: &OperatorQueue,
+    name: &str,
+    vote: RoleChange,
+) -> Option<Verdict> {
+    let word = if vote == RoleChange::Given { "PROMOTE" } else { "DEMOTE" };
     let mut refused = 0;
     while refused < ATTEMPTS_MAX {
-        match ask_anyone(env, office, &[word, name]).await {
-            Answer::Done => {
-                let mut votes = office.votes.borrow_mut();
+        match ask_anyone(env, operator_queue, &[word, name]).await {
+            AdminOutcome::Done => {
+                let mut votes = operator_queue.votes.borrow_mut();
                 let known = votes.entry(name.to_owned()).or_insert(Some(vote));
                 *known = known.map(|_| vote);
                 return Some(Verdict::Voted(vote));
             }
             // A node may still forward the request later.
-            Answer::Unknown => {
-                office.votes.borrow_mut().insert(name.to_owned(), None);
+            AdminOutcome::Unknown => {
+                operator_queue.votes.borrow_mut().insert(name.to_owned(), None);
             }
-            Answer::Refused(_) => refused += 1,
-            Answer::NotApplied | Answer::Members(_) => {}
+            AdminOutcome::Refused(_) => refused += 1,
+            AdminOutcome::NotApplied | AdminOutcome::Members(_) => {}
         }
         env.clock.sleep(RETRY).await;
     }
@@ -374,11 +392,11 @@ async fn set_vote(env: &Env, office: &OperatorQueue, name: &str, vote: Vote) -> 
 }
 
 /// Waits until every member has its expected role, as far as the voter limit allows.
-async fn check_votes(env: &Env, office: &OperatorQueue) {
-    while !office.electorate.borrow().is_empty() {
-        if let Answer::Members(members) = ask_anyone(env, office, &["STATUS"]).await {
-            let missing = votes::missing(&office.due(), &members);
-            *office.seen.borrow_mut() = members;
+async fn check_votes(env: &Env, operator_queue: &OperatorQueue) {
+    while !operator_queue.electorate.borrow().is_empty() {
+        if let AdminOutcome::Members(members) = ask_anyone(env, operator_queue, &["STATUS"]).await {
+            let missing = votes::missing(&operator_queue.due(), &members);
+            *operator_queue.seen.borrow_mut() = members;
             if missing.is_empty() {
                 return;
             }
@@ -389,32 +407,32 @@ async fn check_votes(env: &Env, office: &OperatorQueue) {
 
 /// Retries the removal until the node has not been a member for some time. By then the node's own
 /// join request has either succeeded or failed.
-async fn forget(env: &Env, office: &OperatorQueue, name: &str) {
+async fn forget(env: &Env, operator_queue: &OperatorQueue, name: &str) {
     let mut absent = 0;
     while absent < ABSENT {
-        absent = match ask_anyone(env, office, &["LEAVE", name]).await {
-            Answer::Refused(text) if text.starts_with("no member") => absent + 1,
-            Answer::Done => ABSENT,
-            Answer::Refused(_) | Answer::Unknown => 0,
+        absent = match ask_anyone(env, operator_queue, &["LEAVE", name]).await {
+            AdminOutcome::Refused(text) if text.starts_with("no member") => absent + 1,
+            AdminOutcome::Done => ABSENT,
+            AdminOutcome::Refused(_) | AdminOutcome::Unknown => 0,
             // No node was reached.
-            Answer::NotApplied | Answer::Members(_) => absent,
+            AdminOutcome::NotApplied | AdminOutcome::Members(_) => absent,
         };
         env.clock.sleep(RETRY).await;
     }
 }
 
-async fn ask_anyone(env: &Env, office: &OperatorQueue, words: &[&str]) -> Answer {
+async fn ask_anyone(env: &Env, operator_queue: &OperatorQueue, words: &[&str]) -> AdminOutcome {
     let addr = {
-        let nodes = office.nodes.borrow();
+        let nodes = operator_queue.nodes.borrow();
         let index = env.rng.below(nodes.len().max(1) as u64);
         nodes.get(usize::try_from(index).unwrap_or(0)).cloned()
     };
-    let Some(addr) = addr else { return Answer::NotApplied };
+    let Some(addr) = addr else { return AdminOutcome::NotApplied };
     let Some(Ok(stream)) = within(env, CONNECT_LIMIT, env.net.connect(&addr)).await else {
-        return Answer::NotApplied;
+        return AdminOutcome::NotApplied;
     };
     let answer = within(env, REPLY_LIMIT, ask(stream, words)).await;
-    answer.flatten().unwrap_or(Answer::Unknown)
+    answer.flatten().unwrap_or(AdminOutcome::Unknown)
 }
 
 /// Asks the node at the operator address `addr` once to transfer leadership, bypassing the
@@ -425,7 +443,7 @@ pub(crate) async fn request_transfer(env: Env, addr: String) {
     }
 }
 
-async fn ask(mut stream: Box<dyn Stream>, words: &[&str]) -> Option<Answer> {
+async fn ask(mut stream: Box<dyn Stream>, words: &[&str]) -> Option<AdminOutcome> {
     let mut bytes = Vec::new();
     encode_request(words, &mut bytes);
     stream.write_all(&bytes).await.ok()?;
@@ -434,14 +452,14 @@ async fn ask(mut stream: Box<dyn Stream>, words: &[&str]) -> Option<Answer> {
     loop {
         if let Some(frame) = reader.next_frame().ok()? {
             return match frame {
-                Frame::Simple(_) => Some(Answer::Done),
+                Frame::Simple(_) => Some(AdminOutcome::Done),
                 Frame::Array(rows) => {
-                    Some(Answer::Members(rows.into_iter().filter_map(row).collect()))
+                    Some(AdminOutcome::Members(rows.into_iter().filter_map(row).collect()))
                 }
                 Frame::Error(text) => Some(match text.split_once(' ') {
-                    Some(("REFUSED", why)) => Answer::Refused(why.to_owned()),
-                    Some(("TRYAGAIN", _)) => Answer::NotApplied,
-                    _ => Answer::Unknown,
+                    Some(("REFUSED", why)) => AdminOutcome::Refused(why.to_owned()),
+                    Some(("TRYAGAIN", _)) => AdminOutcome::NotApplied,
+                    _ => AdminOutcome::Unknown,
                 }),
                 _ => None,
             };

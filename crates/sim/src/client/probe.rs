@@ -9,7 +9,7 @@ use quorate_env::Env;
 use quorate_env::tasks::Task;
 
 use super::connection::Connection;
-use super::{Clients, Trust, swarm};
+use super::{Clients, ReadLevel, swarm};
 use crate::history::{Command, Key, Outcome};
 use crate::world::SimTime;
 
@@ -32,10 +32,10 @@ pub struct ProbeTargets {
 impl ProbeTargets {
     /// A final list with these nodes.
     pub fn settled(addrs: Vec<String>) -> Self {
-        let roll = Self::default();
-        roll.list(addrs.into_iter().map(|addr| (addr.clone(), addr)).collect());
-        roll.settle();
-        roll
+        let probe_targets = Self::default();
+        probe_targets.list(addrs.into_iter().map(|addr| (addr.clone(), addr)).collect());
+        probe_targets.settle();
+        probe_targets
     }
 
     /// Sets the present nodes, by name and address.
@@ -75,14 +75,19 @@ pub struct Progress {
 }
 
 /// The probe's main task. It never returns, but updates `progress`.
-pub fn probe(clients: Clients, roll: ProbeTargets, env: Env, progress: Rc<Cell<Progress>>) -> Task {
+pub fn probe(
+    clients: Clients,
+    probe_targets: ProbeTargets,
+    env: Env,
+    progress: Rc<Cell<Progress>>,
+) -> Task {
     Box::pin(async move {
-        write_first(&clients, &roll, &env).await;
+        write_first(&clients, &probe_targets, &env).await;
         progress.set(Progress { wrote: Some(clients.now.get()), ..progress.get() });
         let mut served = Vec::new();
         loop {
-            let Some(node) = roll.first_but(&served) else {
-                if roll.settled.get() {
+            let Some(node) = probe_targets.first_but(&served) else {
+                if probe_targets.settled.get() {
                     break;
                 }
                 env.clock.sleep(RETRY).await;
@@ -91,7 +96,7 @@ pub fn probe(clients: Clients, roll: ProbeTargets, env: Env, progress: Rc<Cell<P
             let count = clients.tags.len().min(SHARDS_MAX);
             for tag in clients.tags.iter().cycle().skip(served.len() * count).take(count) {
                 let (key, there) =
-                    (probe_key(&format!("{}{tag}", served.len())), || roll.has(&node));
+                    (probe_key(&format!("{}{tag}", served.len())), || probe_targets.has(&node));
                 let mut attempt = 0;
                 let write = &mut || {
                     attempt += 1;
@@ -104,7 +109,7 @@ pub fn probe(clients: Clients, roll: ProbeTargets, env: Env, progress: Rc<Cell<P
             progress.set(Progress { serving: served.len(), ..progress.get() });
         }
         progress.set(Progress { served: Some(clients.now.get()), ..progress.get() });
-        let (keys, nodes) = (clients.history.borrow().keys(), roll.addrs());
+        let (keys, nodes) = (clients.history.borrow().keys(), probe_targets.addrs());
         for (key, addr) in keys.iter().zip(nodes.iter().cycle()) {
             ask(&clients, &env, addr, &|| true, &mut || Command::Get(key.clone())).await;
         }
@@ -119,13 +124,14 @@ fn probe_key(what: &str) -> Key {
 }
 
 /// Asks one node after the other until some node accepts a write.
-async fn write_first(clients: &Clients, roll: &ProbeTargets, env: &Env) {
+async fn write_first(clients: &Clients, probe_targets: &ProbeTargets, env: &Env) {
     for attempt in 0_usize.. {
-        let addrs = roll.addrs();
+        let addrs = probe_targets.addrs();
         let addr = addrs.get(attempt % addrs.len().max(1));
         let value = format!("probe.{attempt}").into();
         if let Some(addr) = addr
-            && let Some(mut connection) = Connection::open(env, addr, SESSION, Trust::Quorum).await
+            && let Some(mut connection) =
+                Connection::open(env, addr, SESSION, ReadLevel::Quorum).await
         {
             let operation = vec![Command::Set(probe_key("first"), value)];
             let asked = connection.ask(env, clients, vec![operation]).await;
@@ -147,7 +153,8 @@ async fn ask(
     make: &mut dyn FnMut() -> Command,
 ) {
     while there() {
-        if let Some(mut connection) = Connection::open(env, addr, SESSION, Trust::Quorum).await {
+        if let Some(mut connection) = Connection::open(env, addr, SESSION, ReadLevel::Quorum).await
+        {
             let mut open = Some(());
             while open.is_some() && there() {
                 let operation = vec![make()];

@@ -13,9 +13,9 @@ use quorate_env::Env;
 use quorate_env::tasks::Task;
 
 use super::connection::Connection;
-use super::{Clients, Trust};
+use super::{Clients, ReadLevel};
 use crate::check::Violation;
-use crate::observe::Watch;
+use crate::observe::RunObserver;
 use crate::resp::Frame;
 
 /// The client stops after one in this many failed changes. A later change would be copied to the
@@ -25,13 +25,13 @@ const LAST_ONE_IN: u64 = 4;
 struct Client {
     clients: Clients,
     env: Env,
-    watch: Rc<Watch>,
+    watch: Rc<RunObserver>,
     /// Whether a change went unacknowledged, so that its outcome is unknown.
     is_in_doubt: bool,
 }
 
 /// The main task of a client that changes users, functions and settings.
-pub fn administrator(clients: Clients, watch: Rc<Watch>, env: Env) -> Task {
+pub fn administrator(clients: Clients, watch: Rc<RunObserver>, env: Env) -> Task {
     let mut client = Client { clients, env, watch, is_in_doubt: false };
     Box::pin(async move {
         let mut number = 0;
@@ -51,7 +51,7 @@ pub fn administrator(clients: Clients, watch: Rc<Watch>, env: Env) -> Task {
 }
 
 /// The main task of a client that publishes a message after a write, and subscribes to it.
-pub fn publisher(clients: Clients, watch: Rc<Watch>, env: Env) -> Task {
+pub fn publisher(clients: Clients, watch: Rc<RunObserver>, env: Env) -> Task {
     let client = Client { clients, env, watch, is_in_doubt: false };
     Box::pin(async move {
         let mut number = 0;
@@ -83,7 +83,8 @@ impl Client {
 
     /// Connects to a random node.
     async fn connect(&self) -> Option<Connection> {
-        Connection::open(&self.env, self.pick(self.clients.addresses())?, 0, Trust::Quorum).await
+        Connection::open(&self.env, self.pick(self.clients.addresses())?, 0, ReadLevel::Quorum)
+            .await
     }
 
     async fn ask(&self, connection: &mut Connection, words: &[&str]) -> Option<Frame> {

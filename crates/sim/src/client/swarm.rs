@@ -32,7 +32,7 @@ use quorate_env::tasks::Task;
 pub(super) use self::last_reads::read_last;
 use self::session::Session;
 use super::Clients;
-use crate::world::Chance;
+use crate::world::Random;
 
 macro_rules! families {
     ($($(#[doc = $doc:literal])+ $family:ident: $module:ident, $weight:literal;)+) => {
@@ -104,9 +104,9 @@ pub struct Families(Vec<Family>);
 impl Families {
     /// Chooses the families of `seed`. Some seeds use nearly all families, and some only one.
     pub fn drawn(seed: u64) -> Self {
-        let mut chance = Chance::new(seed, "families");
-        let kept_in_ten = chance.within(2..9);
-        Self(Family::ALL.iter().copied().filter(|_| chance.below(10) < kept_in_ten).collect())
+        let mut random = Random::new(seed, "families");
+        let kept_in_ten = random.within(2..9);
+        Self(Family::ALL.iter().copied().filter(|_| random.below(10) < kept_in_ten).collect())
     }
 
     /// All families.

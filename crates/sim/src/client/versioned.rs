@@ -25,8 +25,8 @@ use quorate_env::tasks::Task;
 
 use self::watching::Cursors;
 use crate::check::Violation;
-use crate::check::versioned::{List, Record};
-use crate::world::Now;
+use crate::check::versioned::{List, Observations};
+use crate::world::TrueClock;
 
 /// The writers' keys are `a0` to `c3`.
 const PREFIXES: [&str; 3] = ["a", "b", "c"];
@@ -34,19 +34,19 @@ const KEYS_PER_PREFIX: u64 = 4;
 
 /// The state that all clients of versioned keys share in a run.
 #[derive(Debug)]
-pub struct Versioned {
-    now: Now,
+pub struct SharedState {
+    now: TrueClock,
     stopping: Rc<Cell<bool>>,
     /// The responses and events that the clients have received.
-    pub record: RefCell<Record>,
+    pub record: RefCell<Observations>,
     /// The watch streams that are currently not open on any node.
     free: RefCell<Vec<Cursors>>,
     values: Cell<u64>,
 }
 
-impl Versioned {
+impl SharedState {
     /// The clients stop when `stopping` becomes true.
-    pub fn new(now: Now, stopping: Rc<Cell<bool>>) -> Rc<Self> {
+    pub fn new(now: TrueClock, stopping: Rc<Cell<bool>>) -> Rc<Self> {
         let (record, free) = (RefCell::default(), RefCell::new(Cursors::first()));
         Rc::new(Self { now, stopping, record, free, values: Cell::new(0) })
     }
@@ -67,7 +67,7 @@ impl Versioned {
 struct Client {
     env: Env,
     api: Rc<dyn Api>,
-    shared: Rc<Versioned>,
+    shared: Rc<SharedState>,
 }
 
 impl Client {
@@ -85,7 +85,7 @@ impl Client {
         !self.shared.stopping.get()
     }
 
-    fn record<T>(&self, change: impl FnOnce(&mut Record) -> T) -> T {
+    fn record<T>(&self, change: impl FnOnce(&mut Observations) -> T) -> T {
         change(&mut self.shared.record.borrow_mut())
     }
 

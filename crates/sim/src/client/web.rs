@@ -13,8 +13,8 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::connection::{CONNECT_LIMIT, REPLY_LIMIT};
 use super::workload::register;
-use super::{Clients, Trust, within};
-use crate::history::{Command, Condition, Key, OperationId, Outcome, Repeat, Reply, Value};
+use super::{Clients, ReadLevel, within};
+use crate::history::{Command, Condition, Key, OperationId, Outcome, RepeatedWrite, Reply, Value};
 use crate::http::{Reader, Request, Response};
 
 /// The maximum number of attempts for a write with an idempotency key.
@@ -55,8 +55,13 @@ impl Connection {
 
     /// Sends `command`. Returns what is known about it, and whether the connection can still be
     /// used.
-    async fn ask(&mut self, env: &Env, command: &Command, trust: Trust) -> (Outcome, bool) {
-        match within(env, REPLY_LIMIT, self.talk(&request(command, trust))).await {
+    async fn ask(
+        &mut self,
+        env: &Env,
+        command: &Command,
+        read_level: ReadLevel,
+    ) -> (Outcome, bool) {
+        match within(env, REPLY_LIMIT, self.talk(&request(command, read_level))).await {
             Some(Ok(response)) => (outcome(command, &response), true),
             Some(Err(error)) => (Outcome::Unknown(error.kind().to_string().into()), false),
             None => (Outcome::Unknown("no reply in time".into()), false),
@@ -64,7 +69,7 @@ impl Connection {
     }
 }
 
-fn request(command: &Command, trust: Trust) -> Request {
+fn request(command: &Command, read_level: ReadLevel) -> Request {
     let path = format!("/v1/kv/{}", command.key().replace('{', "%7B").replace('}', "%7D"));
     let quoted = |revision: &u64| format!("\"{revision}\"");
     match command {
@@ -83,10 +88,10 @@ fn request(command: &Command, trust: Trust) -> Request {
             Request { method: "DELETE", path, headers, ..Request::default() }
         }
         _ => {
-            let query = match trust {
-                Trust::Quorum => "",
-                Trust::Lease => "?consistency=lease",
-                Trust::Nobody => "?consistency=stale",
+            let query = match read_level {
+                ReadLevel::Quorum => "",
+                ReadLevel::Lease => "?consistency=lease",
+                ReadLevel::Nobody => "?consistency=stale",
             };
             Request { method: "GET", path: format!("{path}{query}"), ..Request::default() }
         }
@@ -113,7 +118,7 @@ fn outcome(command: &Command, response: &Response) -> Outcome {
 
 struct Session {
     number: u32,
-    trust: Trust,
+    read_level: ReadLevel,
     clients: Clients,
     env: Env,
     values: u64,
@@ -124,10 +129,10 @@ struct Session {
 }
 
 /// The main task of session `number`.
-pub fn session(clients: Clients, number: u32, trust: Trust, env: Env) -> Task {
+pub fn session(clients: Clients, number: u32, read_level: ReadLevel, env: Env) -> Task {
     let node = usize::try_from(env.rng.below(clients.addresses().len().max(1) as u64)).unwrap_or(0);
     let (seen, connection) = (BTreeMap::new(), None);
-    let session = Session { number, trust, clients, env, values: 0, seen, node, connection };
+    let session = Session { number, read_level, clients, env, values: 0, seen, node, connection };
     Box::pin(session.run())
 }
 
@@ -200,13 +205,13 @@ impl Session {
     }
 
     fn call(&self, connection: u64, command: &Command) -> OperationId {
-        self.clients.call(self.trust.asker(self.number, connection), vec![command.clone()])
+        self.clients.call(self.read_level.client_id(self.number, connection), vec![command.clone()])
     }
 
     /// Sends `command` once. Returns `None` if no connection could be opened.
     async fn attempt(&mut self, command: &Command) -> Option<Outcome> {
-        let (env, trust) = (self.env.clone(), self.trust);
-        let (outcome, goes_on) = self.connected().await?.ask(&env, command, trust).await;
+        let (env, read_level) = (self.env.clone(), self.read_level);
+        let (outcome, goes_on) = self.connected().await?.ask(&env, command, read_level).await;
         let refused = matches!(outcome, Outcome::NotApplied(_));
         if !goes_on || refused && self.env.rng.below(2) == 0 {
             self.connection = None;
@@ -261,7 +266,7 @@ impl Session {
         }
         if let Some(Outcome::Done(replies)) = self.attempt(command).await {
             self.clients.now.count("a named write was answered twice");
-            let repeats = replies.into_iter().map(|reply| Repeat { of, reply });
+            let repeats = replies.into_iter().map(|reply| RepeatedWrite { of, reply });
             self.clients.history.borrow_mut().repeats.extend(repeats);
         }
     }

@@ -14,8 +14,8 @@ use quorate_api::slot::slot;
 use quorate_env::tasks::Task;
 use quorate_env::{Env, Mono};
 
-use super::connection::{Connection, Watched};
-use super::{Clients, Trust};
+use super::connection::{Connection, WatchedTxn};
+use super::{Clients, ReadLevel};
 use crate::check::model::EXPIRES;
 use crate::check::witness;
 use crate::history::{Command, Key, OperationId, Outcome, Reply, Value};
@@ -70,7 +70,7 @@ pub fn busy_slots() -> Vec<u16> {
 #[derive(Debug)]
 struct Session {
     number: u32,
-    trust: Trust,
+    read_level: ReadLevel,
     clients: Clients,
     env: Env,
     since: Mono,
@@ -80,9 +80,10 @@ struct Session {
 }
 
 /// The main task of session `number`.
-pub fn session(clients: Clients, number: u32, trust: Trust, env: Env) -> Task {
+pub fn session(clients: Clients, number: u32, read_level: ReadLevel, env: Env) -> Task {
     let since = env.clock.now();
-    let session = Session { number, trust, clients, env, since, values: 0, seen: BTreeMap::new() };
+    let session =
+        Session { number, read_level, clients, env, since, values: 0, seen: BTreeMap::new() };
     Box::pin(session.run())
 }
 
@@ -94,7 +95,7 @@ impl Session {
             let index = usize::try_from(node).unwrap_or(0);
             let Some(addr) = self.clients.addresses().get(index).cloned() else { return };
             if let Some(connection) =
-                Connection::open(&self.env, &addr, self.number, self.trust).await
+                Connection::open(&self.env, &addr, self.number, self.read_level).await
             {
                 self.talk(connection).await;
             }
@@ -251,7 +252,7 @@ impl Session {
 
     /// Chooses the keys of a WATCH transaction: either one key, or two keys of which one is only
     /// read. With two keys, two sessions may each read the key that the other writes.
-    fn watched(&mut self) -> Watched {
+    fn watched(&mut self) -> WatchedTxn {
         let one = self.key("w", 1);
         let other = format!("{one}b").into();
         let (write, guard) = match self.env.rng.below(4) {
@@ -260,7 +261,7 @@ impl Session {
             2 => (one, Some(other)),
             _ => (other, Some(one)),
         };
-        Watched { write, value: self.value(), guard }
+        WatchedTxn { write, value: self.value(), guard }
     }
 
     /// A transaction of random commands, on the same keys as [`Self::pair`] and a counter.

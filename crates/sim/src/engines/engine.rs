@@ -21,11 +21,11 @@ const FLUSH_BATCHES: u64 = 40;
 const BEHIND_MAX: u64 = 4 * FLUSH_BATCHES;
 
 /// The result of a flush: the index of the last flushed entry, and the new state files.
-type Flushed = Arc<Mutex<Option<(u64, Result<State, EngineError>)>>>;
+type FlushResult = Arc<Mutex<Option<(u64, Result<State, EngineError>)>>>;
 
 #[expect(clippy::struct_excessive_bools, reason = "a stand-in, not a design")]
-pub(super) struct WaitingEngine {
-    resident: Resident,
+pub(super) struct SimDiskEngine {
+    resident: MemoryLayer,
     state: State,
     sealed: bool,
     durable: u64,
@@ -36,12 +36,12 @@ pub(super) struct WaitingEngine {
     /// Set when the disk is full. The engine then writes nothing until the node requests a retry.
     waits: bool,
     flushes: u64,
-    flushed: Flushed,
+    flushed: FlushResult,
     /// Whether this engine is a copy. Only the original starts flushes and collects their results.
     is_copy: bool,
 }
 
-struct Resident {
+struct MemoryLayer {
     content: Box<dyn Engine>,
     known: BTreeSet<Vec<u8>>,
     /// The keys whose existence the engine can confirm without fetching their values.
@@ -49,13 +49,13 @@ struct Resident {
     all_known: bool,
 }
 
-impl Resident {
+impl MemoryLayer {
     fn knows(&self, key: &[u8]) -> bool {
         self.all_known || self.known.contains(key)
     }
 }
 
-impl Reader for Resident {
+impl Reader for MemoryLayer {
     fn get(&self, key: &[u8]) -> Result<Option<FoundValue<'_>>, EngineError> {
         if self.knows(key) { self.content.get(key) } else { Err(DeferReason::NotInMemory.into()) }
     }
@@ -76,7 +76,7 @@ impl Reader for Resident {
     }
 }
 
-impl WaitingEngine {
+impl SimDiskEngine {
     pub(super) fn fresh(state: State) -> Self {
         Self::new(state, MemoryEngine::new(), false)
     }
@@ -88,7 +88,7 @@ impl WaitingEngine {
     fn new(state: State, content: MemoryEngine, sealed: bool) -> Self {
         let durable = content.applied();
         Self {
-            resident: Resident {
+            resident: MemoryLayer {
                 content: Box::new(content),
                 known: BTreeSet::new(),
                 plain: BTreeSet::new(),
@@ -103,13 +103,13 @@ impl WaitingEngine {
             full: false,
             waits: false,
             flushes: 0,
-            flushed: Flushed::default(),
+            flushed: FlushResult::default(),
             is_copy: false,
         }
     }
 }
 
-impl Reader for WaitingEngine {
+impl Reader for SimDiskEngine {
     fn get(&self, key: &[u8]) -> Result<Option<FoundValue<'_>>, EngineError> {
         self.resident.content.get(key)
     }
@@ -123,7 +123,7 @@ impl Reader for WaitingEngine {
     }
 }
 
-impl Engine for WaitingEngine {
+impl Engine for SimDiskEngine {
     fn put(&mut self, key: &[u8], value: Bytes) -> Result<(), EngineError> {
         self.resident.known.insert(key.to_vec());
         self.resident.plain.remove(key);
@@ -181,12 +181,12 @@ impl Engine for WaitingEngine {
     }
 
     fn read_only_copy(&self) -> Option<Box<dyn Engine>> {
-        let Resident { content, known, plain, all_known } = &self.resident;
+        let MemoryLayer { content, known, plain, all_known } = &self.resident;
         let (content, known, plain) = (content.read_only_copy()?, known.clone(), plain.clone());
         Some(Box::new(Self {
-            resident: Resident { content, known, plain, all_known: *all_known },
+            resident: MemoryLayer { content, known, plain, all_known: *all_known },
             state: self.state.clone(),
-            flushed: Flushed::default(),
+            flushed: FlushResult::default(),
             is_copy: true,
             ..*self
         }))
@@ -239,7 +239,7 @@ impl Engine for WaitingEngine {
     }
 }
 
-impl Background for WaitingEngine {
+impl Background for SimDiskEngine {
     fn fetch(&mut self, needs: &[Prefetch]) -> Option<FetchJob> {
         // Like the filters of a real engine, this recognizes most keys that do not exist.
         let is_told = |key: &[u8]| key.last().is_none_or(|last| last % 4 > 0);

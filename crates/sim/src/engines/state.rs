@@ -28,14 +28,14 @@ const DAMAGED: &str = "damaged";
 
 /// The numbers of the states in a directory, and the names of its temporary files.
 #[derive(Debug, Default)]
-pub(super) struct Census {
+pub(super) struct StateListing {
     pub(super) all: Vec<u64>,
     pub(super) whole: Vec<u64>,
     pub(super) temporary: Vec<String>,
 }
 
-pub(super) fn census(disk: &dyn Disk, dir: &Path) -> io::Result<Census> {
-    let mut census = Census::default();
+pub(super) fn census(disk: &dyn Disk, dir: &Path) -> io::Result<StateListing> {
+    let mut census = StateListing::default();
     for name in disk.list(dir)? {
         let number = |prefix| name.strip_prefix(prefix)?.parse::<u64>().ok();
         census.all.extend(number("state-"));
@@ -56,7 +56,7 @@ fn damage(what: &str) -> EngineError {
     EngineError::Damage(what.to_owned())
 }
 
-type Opened = Arc<Mutex<Box<dyn DiskFile>>>;
+type SharedFile = Arc<Mutex<Box<dyn DiskFile>>>;
 
 /// The files of one state.
 #[derive(Clone)]
@@ -65,7 +65,7 @@ pub(super) struct State {
     dir: PathBuf,
     number: u64,
     /// The open state file, which stays readable after it has been unlinked.
-    open: Option<Opened>,
+    open: Option<SharedFile>,
     pub(super) note: Vec<u8>,
 }
 

@@ -6,19 +6,19 @@ use std::time::Duration;
 use quorate_api::shards::ShardId;
 use quorate_node::shards::directory_of;
 
-use super::ambush::{Ambush, Strike};
+use super::ambush::{TriggerAction, TriggeredFault};
 use super::area;
 use super::partition::Link;
-use crate::client::operator::{OperatorQueue, Reshaping, request_transfer};
+use crate::client::operator::{LayoutChange, OperatorQueue, request_transfer};
 use crate::cluster::{Cluster, DATA_DIR, OPERATOR_PORT};
 use crate::world::net::Label;
-use crate::world::{Chance, HostId, Kill, Pause, World};
+use crate::world::{HostId, KillMode, Pause, Random, World};
 
 /// One step of a fault.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Act {
+pub enum FaultAction {
     /// Kills the process, or cuts the host's power.
-    Kill(HostId, Kill),
+    Kill(HostId, KillMode),
     /// The process begins a graceful shutdown. It is restarted like any process that exits.
     Terminate(HostId),
     /// Starts the process, unless it is already running.
@@ -86,14 +86,14 @@ pub enum Act {
     /// Asks the node to transfer leadership immediately, from its own host.
     Transfer(HostId),
     /// Queues a request for the simulated operator.
-    Order(Order),
+    Order(AdminOp),
     /// Arms a fault that triggers at a protocol step.
-    Wait(Ambush),
+    Wait(TriggeredFault),
 }
 
 /// An administrative operation that the fault plan asks the operator to perform.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Order {
+pub enum AdminOp {
     /// Remove the node on this host, if it is a member.
     Remove(HostId),
     /// Remove the node on this host, and let a new node join from the same address.
@@ -112,32 +112,34 @@ pub enum Order {
     /// Transfer leadership, to the node on this host or to any suitable one.
     Transfer(Option<HostId>),
     /// Change the shard layout.
-    Shards(Reshaping),
+    Shards(LayoutChange),
 }
 
-impl Act {
+impl FaultAction {
     /// Returns the hosts that this step affects.
     pub fn hosts(&self) -> Vec<HostId> {
         match self {
-            Self::Rest(_) | Self::Order(Order::Transfer(None) | Order::Shards(_)) => Vec::new(),
+            Self::Rest(_) | Self::Order(AdminOp::Transfer(None) | AdminOp::Shards(_)) => Vec::new(),
             Self::Cut(links)
             | Self::Heal(links)
             | Self::CutGroup(_, links)
             | Self::HealGroup(_, links) => {
                 links.iter().flat_map(|(from, to)| [*from, *to]).collect()
             }
-            Self::Wait(Ambush { strike, .. }) => match strike {
-                Strike::Deafen(hosts)
-                | Strike::Isolate(hosts)
-                | Strike::Disconnect(hosts)
-                | Strike::Delay(hosts, _)
-                | Strike::PowerOffAll(hosts) => hosts.clone(),
-                Strike::Cut(links) => links.iter().flat_map(|(from, to)| [*from, *to]).collect(),
-                Strike::PowerOff
-                | Strike::PowerOffAfter(_)
-                | Strike::FailSync
-                | Strike::Pause
-                | Strike::Transfer(_) => Vec::new(),
+            Self::Wait(TriggeredFault { strike, .. }) => match strike {
+                TriggerAction::Deafen(hosts)
+                | TriggerAction::Isolate(hosts)
+                | TriggerAction::Disconnect(hosts)
+                | TriggerAction::Delay(hosts, _)
+                | TriggerAction::PowerOffAll(hosts) => hosts.clone(),
+                TriggerAction::Cut(links) => {
+                    links.iter().flat_map(|(from, to)| [*from, *to]).collect()
+                }
+                TriggerAction::PowerOff
+                | TriggerAction::PowerOffAfter(_)
+                | TriggerAction::FailSync
+                | TriggerAction::Pause
+                | TriggerAction::Transfer(_) => Vec::new(),
             },
             Self::BreakBetween(one, two)
             | Self::BreakLate(one, two, _)
@@ -168,13 +170,13 @@ impl Act {
             | Self::Enlist(host)
             | Self::Transfer(host)
             | Self::Order(
-                Order::Remove(host)
-                | Order::Replace(host)
-                | Order::Promote(host)
-                | Order::Demote(host)
-                | Order::Transfer(Some(host)),
+                AdminOp::Remove(host)
+                | AdminOp::Replace(host)
+                | AdminOp::Promote(host)
+                | AdminOp::Demote(host)
+                | AdminOp::Transfer(Some(host)),
             ) => vec![*host],
-            Self::Order(Order::Succeed { old, new }) => vec![*old, *new],
+            Self::Order(AdminOp::Succeed { old, new }) => vec![*old, *new],
         }
     }
 
@@ -184,13 +186,13 @@ impl Act {
         self,
         world: &mut World,
         cluster: &mut Cluster,
-        office: &OperatorQueue,
-        waiting: &mut Vec<Ambush>,
+        operator_queue: &OperatorQueue,
+        waiting: &mut Vec<TriggeredFault>,
     ) -> bool {
         let runs = self.hosts().iter().any(|host| world.is_up(*host));
         match self {
-            Self::Kill(host, Kill::Process) => world.kill(host, Kill::Process),
-            Self::Kill(host, Kill::Power) => world.power_off(host),
+            Self::Kill(host, KillMode::Process) => world.kill(host, KillMode::Process),
+            Self::Kill(host, KillMode::Power) => world.power_off(host),
             Self::Terminate(host) => return cluster.watch().terminate(host),
             Self::Cut(links) => return cut(world, None, links),
             Self::CutGroup(shard, links) => return cut(world, Some(shard.0), links),
@@ -218,8 +220,8 @@ impl Act {
             }
             Self::SlowDisk(host, factor) => world.disk(host).slow(factor),
             Self::FillDisk(host, bytes) => world.disk(host).fill(bytes),
-            Self::FlipBit(host) => return harm(world, host, Harm::Flip),
-            Self::LoseFile(host) => return harm(world, host, Harm::Lose),
+            Self::FlipBit(host) => return harm(world, host, Corruption::Flip),
+            Self::LoseFile(host) => return harm(world, host, Corruption::Lose),
             Self::LoseSector(host) => {
                 return lose_sector(world, host);
             }
@@ -234,7 +236,7 @@ impl Act {
             }
             Self::Transfer(host) => transfer(world, host),
             it => {
-                it.prepare(world, cluster, office, waiting);
+                it.prepare(world, cluster, operator_queue, waiting);
                 return false;
             }
         }
@@ -246,8 +248,8 @@ impl Act {
         self,
         world: &mut World,
         cluster: &mut Cluster,
-        office: &OperatorQueue,
-        waiting: &mut Vec<Ambush>,
+        operator_queue: &OperatorQueue,
+        waiting: &mut Vec<TriggeredFault>,
     ) {
         match self {
             Self::Start(host) => cluster.start(world, host),
@@ -277,15 +279,15 @@ impl Act {
             Self::FailWrites(host, count) => world.disk(host).fail_writes(count),
             Self::FailReads(host, count) => world.disk(host).fail_reads(count),
             Self::StrayWrites(host, count) => {
-                let (disk, mut chance) = (world.disk(host), chance_of_harm(world, host));
+                let (disk, mut random) = (world.disk(host), chance_of_harm(world, host));
                 let all = area::all(disk);
                 let targets: Vec<&Path> = all.iter().map(PathBuf::as_path).collect();
-                if let Some(area) = area::pick(disk, &mut chance) {
+                if let Some(area) = area::pick(disk, &mut random) {
                     disk.stray_writes(count, &area, &targets);
                 }
             }
-            Self::Order(order) => cluster.order(world, order, office),
-            Self::Wait(ambush) => waiting.push(ambush),
+            Self::Order(order) => cluster.order(world, order, operator_queue),
+            Self::Wait(triggered_fault) => waiting.push(triggered_fault),
             Self::Kill(..)
             | Self::Terminate(_)
             | Self::Cut(_)
@@ -316,9 +318,9 @@ fn transfer(world: &World, host: HostId) {
 /// Zeroes a recently synced sector of the log or, half of the time, of the disk engine if there is
 /// one. Returns true if a sector was lost.
 fn lose_sector(world: &World, host: HostId) -> bool {
-    let (disk, mut chance) = (world.disk(host), chance_of_harm(world, host));
-    let part = if chance.one_in(2) { area::ENGINE } else { area::LOG };
-    let Some(member) = chance.pick(&area::members(disk)).cloned() else { return false };
+    let (disk, mut random) = (world.disk(host), chance_of_harm(world, host));
+    let part = if random.one_in(2) { area::ENGINE } else { area::LOG };
+    let Some(member) = random.pick(&area::members(disk)).cloned() else { return false };
     let lost = disk.lose_sector(&member.join(part)).is_some();
     if lost {
         world.clock().count(&format!("Zero in {}", member.join(part).display()));
@@ -337,24 +339,24 @@ fn cut(world: &World, only: Option<Label>, links: Vec<Link>) -> bool {
 }
 
 #[derive(Clone, Copy, Debug)]
-enum Harm {
+enum Corruption {
     Flip,
     Lose,
 }
 
-fn chance_of_harm(world: &World, host: HostId) -> Chance {
-    world.chance(&format!("harm {} {}", host.0, world.disk(host).operations()))
+fn chance_of_harm(world: &World, host: HostId) -> Random {
+    world.random(&format!("harm {} {}", host.0, world.disk(host).operations()))
 }
 
-fn harm(world: &World, host: HostId, how: Harm) -> bool {
-    let (disk, mut chance) = (world.disk(host), chance_of_harm(world, host));
-    let Some(area) = area::pick(disk, &mut chance) else { return false };
+fn harm(world: &World, host: HostId, how: Corruption) -> bool {
+    let (disk, mut random) = (world.disk(host), chance_of_harm(world, host));
+    let Some(area) = area::pick(disk, &mut random) else { return false };
     let mut paths = disk.paths();
     paths.retain(|path| path.starts_with(&area));
-    let Some(path) = chance.pick(&paths) else { return false };
+    let Some(path) = random.pick(&paths) else { return false };
     let harmed = match how {
-        Harm::Flip => disk.flip_bit(path).is_some(),
-        Harm::Lose => disk.vanish(path),
+        Corruption::Flip => disk.flip_bit(path).is_some(),
+        Corruption::Lose => disk.vanish(path),
     };
     if harmed {
         world.clock().count(&format!("{how:?} in {}", area.display()));

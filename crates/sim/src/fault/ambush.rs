@@ -4,24 +4,24 @@
 use std::time::Duration;
 
 use super::partition::{self, Link};
-use super::{Act, Moment};
-use crate::world::{HostId, Kill, Pause, SimTime};
+use super::{FaultAction, TriggerPoint};
+use crate::world::{HostId, KillMode, Pause, SimTime};
 
 /// About the time that a message takes to another host.
 const UNDER_WAY: Duration = Duration::from_millis(2);
 
 /// A fault that triggers when a member reaches a specific protocol step.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Ambush {
+pub struct TriggeredFault {
     /// The protocol step that triggers the fault.
-    pub moment: Moment,
+    pub moment: TriggerPoint,
     /// The number of occurrences of the step to skip first. The leader reaches a step before the
     /// other members, so skipping targets them.
     pub skips: u64,
     /// The delay between the protocol step and the fault.
     pub after: Duration,
     /// The fault to inject.
-    pub strike: Strike,
+    pub strike: TriggerAction,
     /// How long the fault lasts.
     pub lasting: Duration,
     /// The time at which the fault is disarmed if it has not triggered.
@@ -30,7 +30,7 @@ pub struct Ambush {
 
 /// The fault to inject on the host that has reached the triggering protocol step.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Strike {
+pub enum TriggerAction {
     /// The host stops receiving from these hosts.
     Deafen(Vec<HostId>),
     /// These links are cut, regardless of which host reached the step.
@@ -56,7 +56,7 @@ pub enum Strike {
     Transfer(u32),
 }
 
-impl Strike {
+impl TriggerAction {
     /// Returns the fault's name in the coverage report.
     fn name(&self) -> &'static str {
         match self {
@@ -75,9 +75,9 @@ impl Strike {
     }
 }
 
-impl Ambush {
+impl TriggeredFault {
     /// Records that a member has reached the step `moment`. Returns true if the fault triggers.
-    pub fn is_due_at(&mut self, moment: Moment) -> bool {
+    pub fn is_due_at(&mut self, moment: TriggerPoint) -> bool {
         if moment != self.moment {
             return false;
         }
@@ -92,44 +92,50 @@ impl Ambush {
     }
 
     /// Returns the timed steps of the fault, given that it triggers on `host` at `now`.
-    pub fn strike(&self, host: HostId, now: SimTime) -> Vec<(SimTime, Act)> {
+    pub fn strike(&self, host: HostId, now: SimTime) -> Vec<(SimTime, FaultAction)> {
         let (begin, end) = (now + self.after, now + self.after + self.lasting);
-        let power_off = |host| [(begin, Act::Kill(host, Kill::Power)), (end, Act::Start(host))];
+        let power_off = |host| {
+            [(begin, FaultAction::Kill(host, KillMode::Power)), (end, FaultAction::Start(host))]
+        };
         let links = match &self.strike {
-            Strike::Deafen(others) => partition::towards(host, others),
-            Strike::Cut(links) => links.clone(),
-            Strike::Delay(others, factor) => {
+            TriggerAction::Deafen(others) => partition::towards(host, others),
+            TriggerAction::Cut(links) => links.clone(),
+            TriggerAction::Delay(others, factor) => {
                 let links = partition::from(host, others);
                 return vec![
-                    (begin, Act::SlowLinks(host, *factor)),
+                    (begin, FaultAction::SlowLinks(host, *factor)),
                     // Delay the cut so that messages already in flight still arrive.
-                    (begin + UNDER_WAY, Act::Cut(links.clone())),
-                    (end, Act::Heal(links)),
-                    (end, Act::HastenLinks(host, *factor)),
+                    (begin + UNDER_WAY, FaultAction::Cut(links.clone())),
+                    (end, FaultAction::Heal(links)),
+                    (end, FaultAction::HastenLinks(host, *factor)),
                 ];
             }
-            Strike::Isolate(others) => partition::around(host, others),
-            Strike::Disconnect(others) => {
+            TriggerAction::Isolate(others) => partition::around(host, others),
+            TriggerAction::Disconnect(others) => {
                 let others = others.iter().filter(|other| **other != host);
-                return others.map(|other| (begin, Act::BreakBetween(host, *other))).collect();
+                return others
+                    .map(|other| (begin, FaultAction::BreakBetween(host, *other)))
+                    .collect();
             }
-            Strike::PowerOffAfter(ahead) => {
-                return vec![(begin, Act::FailPowerAfter(host, *ahead))];
+            TriggerAction::PowerOffAfter(ahead) => {
+                return vec![(begin, FaultAction::FailPowerAfter(host, *ahead))];
             }
-            Strike::FailSync => return vec![(begin, Act::FailSyncs(host, 1))],
-            Strike::Pause => return vec![(begin, Act::Pause(host, self.lasting, Pause::Process))],
-            Strike::Transfer(factor) => {
+            TriggerAction::FailSync => return vec![(begin, FaultAction::FailSyncs(host, 1))],
+            TriggerAction::Pause => {
+                return vec![(begin, FaultAction::Pause(host, self.lasting, Pause::Process))];
+            }
+            TriggerAction::Transfer(factor) => {
                 return vec![
-                    (begin, Act::Transfer(host)),
-                    (begin, Act::SlowLinks(host, *factor)),
-                    (end, Act::HastenLinks(host, *factor)),
+                    (begin, FaultAction::Transfer(host)),
+                    (begin, FaultAction::SlowLinks(host, *factor)),
+                    (end, FaultAction::HastenLinks(host, *factor)),
                 ];
             }
-            Strike::PowerOff => return power_off(host).into(),
-            Strike::PowerOffAll(hosts) => {
+            TriggerAction::PowerOff => return power_off(host).into(),
+            TriggerAction::PowerOffAll(hosts) => {
                 return hosts.iter().copied().flat_map(power_off).collect();
             }
         };
-        vec![(begin, Act::Cut(links.clone())), (end, Act::Heal(links))]
+        vec![(begin, FaultAction::Cut(links.clone())), (end, FaultAction::Heal(links))]
     }
 }

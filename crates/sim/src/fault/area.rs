@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use crate::cluster::DATA_DIR;
-use crate::world::{Chance, DiskControl};
+use crate::world::{DiskControl, Random};
 
 /// The directory of a member's log.
 pub const LOG: &str = "log";
@@ -28,8 +28,8 @@ pub fn all(disk: DiskControl<'_>) -> Vec<PathBuf> {
 
 /// Picks a log, snapshot or engine directory that contains files. All such directories are equally
 /// likely, regardless of their number of files.
-pub fn pick(disk: DiskControl<'_>, chance: &mut Chance) -> Option<PathBuf> {
+pub fn pick(disk: DiskControl<'_>, random: &mut Random) -> Option<PathBuf> {
     let (paths, mut areas) = (disk.paths(), all(disk));
     areas.retain(|area| paths.iter().any(|path| path.starts_with(area)));
-    chance.pick(&areas).cloned()
+    random.pick(&areas).cloned()
 }

@@ -3,17 +3,17 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::kind::{FaultKind, Tally};
+use super::kind::{FaultCounts, FaultKind};
 use super::plan::Step;
-use crate::client::operator::{Leaving, Reshaping, Verdict, Vote};
-use crate::world::disk::Struck;
+use crate::client::operator::{LayoutChange, RemovalReason, RoleChange, Verdict};
+use crate::world::disk::TriggerCounts;
 use crate::world::{HostId, World};
 
 /// Tracks which faults have had an effect.
 #[derive(Debug, Default)]
 pub struct Effects {
     /// How often each kind of fault had an effect.
-    pub tally: Tally,
+    pub fault_counts: FaultCounts,
     /// The plan indexes of the faults that were already counted.
     counted: BTreeSet<usize>,
     /// For each host whose power will fail at a disk operation, the kind of fault that is
@@ -25,7 +25,7 @@ impl Effects {
     /// Records that `step` had an effect, and counts its fault at most once.
     pub fn acted(&mut self, step: &Step) {
         if step.is_the_point() && self.counted.insert(step.fault) {
-            self.tally.add(step.kind);
+            self.fault_counts.add(step.kind);
         }
     }
 
@@ -36,49 +36,47 @@ impl Effects {
 
     /// Counts the armed power failure of `host`, which has occurred.
     pub fn power_failed(&mut self, host: HostId) {
-        self.tally.add(self.armed.remove(&host).unwrap_or(FaultKind::PowerAtOperation));
+        self.fault_counts.add(self.armed.remove(&host).unwrap_or(FaultKind::PowerAtOperation));
     }
 
     /// Counts an operator request that has completed.
     pub fn decided(&mut self, verdict: &Verdict) {
-        self.tally.add(match verdict {
-            Verdict::Gone(_, Leaving::ForGood) | Verdict::NoMember(_, Leaving::ForGood) => {
-                FaultKind::RemoveNode
-            }
-            Verdict::Gone(_, Leaving::Replaced) | Verdict::NoMember(_, Leaving::Replaced) => {
-                FaultKind::ReplaceNode
-            }
+        self.fault_counts.add(match verdict {
+            Verdict::Gone(_, RemovalReason::ForGood)
+            | Verdict::NoMember(_, RemovalReason::ForGood) => FaultKind::RemoveNode,
+            Verdict::Gone(_, RemovalReason::Replaced)
+            | Verdict::NoMember(_, RemovalReason::Replaced) => FaultKind::ReplaceNode,
             Verdict::Succeeded(_) => FaultKind::SucceedNode,
-            Verdict::Voted(Vote::Given) => FaultKind::PromoteNode,
-            Verdict::Voted(Vote::Taken) => FaultKind::DemoteNode,
+            Verdict::Voted(RoleChange::Given) => FaultKind::PromoteNode,
+            Verdict::Voted(RoleChange::Taken) => FaultKind::DemoteNode,
             Verdict::HandedOver => FaultKind::Transfer,
-            Verdict::Reshaped(Reshaping::Grow(_)) => FaultKind::Grow,
-            Verdict::Reshaped(Reshaping::SplitSlot(_)) => FaultKind::SplitSlot,
-            Verdict::Reshaped(Reshaping::Cancel) => FaultKind::CancelSplit,
-            Verdict::Reshaped(Reshaping::Balance) => FaultKind::Balance,
+            Verdict::Reshaped(LayoutChange::Grow(_)) => FaultKind::Grow,
+            Verdict::Reshaped(LayoutChange::SplitSlot(_)) => FaultKind::SplitSlot,
+            Verdict::Reshaped(LayoutChange::Cancel) => FaultKind::CancelSplit,
+            Verdict::Reshaped(LayoutChange::Balance) => FaultKind::Balance,
             Verdict::Stays(_) => return,
         });
     }
 
     /// Counts a process that exited on its own.
     pub fn exited(&mut self) {
-        self.tally.add(FaultKind::Exit);
+        self.fault_counts.add(FaultKind::Exit);
     }
 
     /// Counts the armed disk and connection faults that have triggered. Call this once, at the end
     /// of the run, before taking the coverage branches from the world.
     pub fn gather(&mut self, world: &World, hosts: &[HostId]) {
         for host in hosts {
-            let Struck { syncs, writes, reads, strays } = world.disk(*host).struck();
-            self.tally.add_times(FaultKind::FailSync, syncs);
-            self.tally.add_times(FaultKind::FailWrite, writes);
-            self.tally.add_times(FaultKind::FailRead, reads);
+            let TriggerCounts { syncs, writes, reads, strays } = world.disk(*host).struck();
+            self.fault_counts.add_times(FaultKind::FailSync, syncs);
+            self.fault_counts.add_times(FaultKind::FailWrite, writes);
+            self.fault_counts.add_times(FaultKind::FailRead, reads);
             for (dir, count) in strays {
-                self.tally.add_times(FaultKind::StrayWrite, count);
+                self.fault_counts.add_times(FaultKind::StrayWrite, count);
                 world.clock().count(&format!("Stray in {}", dir.display()));
             }
         }
-        self.tally.add_times(FaultKind::LateBytes, world.wire().late_breaks());
-        self.tally.add_times(FaultKind::DoubleFrames, world.wire().repeated());
+        self.fault_counts.add_times(FaultKind::LateBytes, world.wire().late_breaks());
+        self.fault_counts.add_times(FaultKind::DoubleFrames, world.wire().repeated());
     }
 }

@@ -171,11 +171,11 @@ impl FaultKind {
 
 /// How often faults of each kind have had an effect.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Tally {
+pub struct FaultCounts {
     counts: BTreeMap<FaultKind, u64>,
 }
 
-impl Tally {
+impl FaultCounts {
     /// Increments the count of `kind`.
     pub fn add(&mut self, kind: FaultKind) {
         *self.counts.entry(kind).or_default() += 1;
@@ -206,7 +206,7 @@ impl Tally {
     }
 }
 
-impl fmt::Display for Tally {
+impl fmt::Display for FaultCounts {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut space = "";
         for (kind, count) in &self.counts {

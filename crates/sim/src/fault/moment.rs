@@ -4,7 +4,7 @@ use quorate_consensus::observer;
 
 /// A protocol step at which a fault is most harmful. It occurs on each host that takes the step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Moment {
+pub enum TriggerPoint {
     /// A leader tells its successor to start an election.
     HandsOver,
     /// A leader has appended a membership change.
@@ -53,7 +53,7 @@ pub enum Moment {
     Deleted,
 }
 
-impl Moment {
+impl TriggerPoint {
     /// The steps of a split.
     pub const OF_SPLIT: [Self; 8] = [
         Self::Planned,
@@ -84,7 +84,7 @@ impl Moment {
     }
 }
 
-impl From<observer::FaultInjectionPoint> for Moment {
+impl From<observer::FaultInjectionPoint> for TriggerPoint {
     fn from(moment: observer::FaultInjectionPoint) -> Self {
         match moment {
             observer::FaultInjectionPoint::HandsOver => Self::HandsOver,

@@ -1,7 +1,7 @@
 //! Computes the network links that each kind of partition cuts.
 
 use super::kind::FaultKind;
-use crate::world::{Chance, HostId};
+use crate::world::{HostId, Random};
 
 /// A link from one host to another.
 pub type Link = (HostId, HostId);
@@ -34,18 +34,18 @@ pub(super) fn cut(
     kind: FaultKind,
     hosts: &[HostId],
     host: HostId,
-    chance: &mut Chance,
+    random: &mut Random,
 ) -> Vec<Link> {
     let mut links = links(hosts);
     match kind {
-        FaultKind::CutOneWay => return chance.pick(&links).copied().into_iter().collect(),
+        FaultKind::CutOneWay => return random.pick(&links).copied().into_iter().collect(),
         FaultKind::Deafen => {
-            let hears = chance.one_in(2);
+            let hears = random.one_in(2);
             links.retain(|(from, to)| if hears { *from == host } else { *to == host });
         }
         FaultKind::Split | FaultKind::Bridge => {
             let bridge = (kind == FaultKind::Bridge).then_some(host);
-            let left: Vec<HostId> = hosts.iter().copied().filter(|_| chance.one_in(2)).collect();
+            let left: Vec<HostId> = hosts.iter().copied().filter(|_| random.one_in(2)).collect();
             links.retain(|(from, to)| {
                 let crosses = left.contains(from) != left.contains(to);
                 crosses && Some(*from) != bridge && Some(*to) != bridge
@@ -59,7 +59,7 @@ pub(super) fn cut(
                 apart != 1 && apart != last
             });
         }
-        FaultKind::CutAtRandom => links.retain(|_| chance.one_in(2)),
+        FaultKind::CutAtRandom => links.retain(|_| random.one_in(2)),
         _ => links.retain(|(from, to)| *from == host || *to == host),
     }
     links
@@ -71,7 +71,7 @@ mod tests {
 
     fn shape(kind: FaultKind) -> Vec<Link> {
         let hosts: Vec<HostId> = (1..=5).map(HostId).collect();
-        cut(kind, &hosts, HostId(2), &mut Chance::new(3, "shape"))
+        cut(kind, &hosts, HostId(2), &mut Random::new(3, "shape"))
     }
 
     #[test]

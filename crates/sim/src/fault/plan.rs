@@ -7,15 +7,15 @@ use std::time::Duration;
 
 use quorate_api::shards::ShardId;
 
-use super::act::{Act, Order};
-use super::ambush::{Ambush, Strike};
+use super::act::{AdminOp, FaultAction};
+use super::ambush::{TriggerAction, TriggeredFault};
 use super::kind::FaultKind;
-use super::moment::Moment;
+use super::moment::TriggerPoint;
 use super::partition::{self, Link};
 use super::profile::Profile;
-use super::scene::Scene;
-use crate::growth::Growth;
-use crate::world::{Chance, HostId, Kill, Pause, SimTime};
+use super::scene::HostSet;
+use crate::growth::GrowthMode;
+use crate::world::{HostId, KillMode, Pause, Random, SimTime};
 
 /// The faults of a run and their times.
 #[derive(Clone, Debug)]
@@ -32,30 +32,31 @@ pub struct Fault {
     /// The kind of fault.
     pub kind: FaultKind,
     /// The fault's steps, sorted by time.
-    pub acts: Vec<(SimTime, Act)>,
+    pub acts: Vec<(SimTime, FaultAction)>,
 }
 
 impl Plan {
     /// Generates a random plan from the seed's generator.
-    pub fn draw(chance: &mut Chance, profile: &Profile, scene: &Scene) -> Self {
+    pub fn draw(random: &mut Random, profile: &Profile, host_set: &HostSet) -> Self {
         let begins = SimTime::ZERO + profile.calm;
-        let ends = begins + chance.duration(profile.storm.clone());
-        let kinds = profile.draw_kinds(chance);
+        let ends = begins + random.duration(profile.storm.clone());
+        let kinds = profile.draw_kinds(random);
         // Each seed has its own pace: some have few faults, some many in quick succession.
-        let haste = u32::try_from(chance.within(1..6)).unwrap_or(1);
-        let haste = if matches!(scene.growth, Growth::To(_)) { 1 } else { haste };
-        let spares = scene.spares.iter().rev().copied().collect();
-        let removable = scene.nodes.len().saturating_sub(1) / 2;
-        let (demoted, acts, shards) = (Vec::new(), Vec::new(), scene.shards);
+        let haste = u32::try_from(random.within(1..6)).unwrap_or(1);
+        let haste = if matches!(host_set.growth, GrowthMode::To(_)) { 1 } else { haste };
+        let spares = host_set.spares.iter().rev().copied().collect();
+        let removable = host_set.nodes.len().saturating_sub(1) / 2;
+        let (demoted, acts, shards) = (Vec::new(), Vec::new(), host_set.shards);
         let mut drawing =
-            Drawing { chance, scene, profile, spares, removable, demoted, shards, acts };
+            PlanBuilder { random, host_set, profile, spares, removable, demoted, shards, acts };
         let mut faults = Vec::new();
         let mut at = begins;
         while at < ends {
             // A growing cluster always starts with a split, even if the seed has excluded that
             // kind.
-            let first = (scene.growth == Growth::Drawn && at == begins).then_some(FaultKind::Grow);
-            if let Some(kind) = first.or_else(|| drawing.chance.pick(&kinds).copied()) {
+            let first =
+                (host_set.growth == GrowthMode::Drawn && at == begins).then_some(FaultKind::Grow);
+            if let Some(kind) = first.or_else(|| drawing.random.pick(&kinds).copied()) {
                 drawing.draw(at, kind);
                 let mut acts = std::mem::take(&mut drawing.acts);
                 acts.retain(|(at, _)| *at < ends);
@@ -65,7 +66,7 @@ impl Plan {
                     faults.push(Fault { kind, acts });
                 }
             }
-            at = at + drawing.chance.duration(profile.every.clone()) / haste;
+            at = at + drawing.random.duration(profile.every.clone()) / haste;
         }
         Self { faults, ends }
     }
@@ -73,8 +74,8 @@ impl Plan {
     /// Returns the total time for which all hosts are suspended.
     pub fn rests(&self) -> Duration {
         let acts = self.faults.iter().flat_map(|fault| &fault.acts);
-        let rests =
-            acts.map(|(_, act)| if let Act::Rest(rest) = act { *rest } else { Duration::ZERO });
+        let rests = acts
+            .map(|(_, act)| if let FaultAction::Rest(rest) = act { *rest } else { Duration::ZERO });
         rests.sum()
     }
 
@@ -82,7 +83,8 @@ impl Plan {
     pub fn steps(&self) -> Vec<(SimTime, Step)> {
         let mut steps = Vec::new();
         for (number, fault) in self.faults.iter().enumerate() {
-            let step = |act: &Act| Step { fault: number, kind: fault.kind, act: act.clone() };
+            let step =
+                |act: &FaultAction| Step { fault: number, kind: fault.kind, act: act.clone() };
             steps.extend(fault.acts.iter().map(|(at, act)| (*at, step(act))));
         }
         steps.sort_by_key(|(at, _)| *at);
@@ -98,25 +100,25 @@ pub struct Step {
     /// The kind of fault.
     pub kind: FaultKind,
     /// The action to apply.
-    pub act: Act,
+    pub act: FaultAction,
 }
 
 impl Step {
     /// Returns false for a step that only prepares the fault, which is counted when it occurs.
     pub(super) fn is_the_point(&self) -> bool {
         match self.kind {
-            FaultKind::LoseSector => matches!(self.act, Act::LoseSector(_)),
-            FaultKind::LoseShard => matches!(self.act, Act::LoseShard(..)),
-            FaultKind::Balance | FaultKind::AtMove => !matches!(self.act, Act::Enlist(_)),
+            FaultKind::LoseSector => matches!(self.act, FaultAction::LoseSector(_)),
+            FaultKind::LoseShard => matches!(self.act, FaultAction::LoseShard(..)),
+            FaultKind::Balance | FaultKind::AtMove => !matches!(self.act, FaultAction::Enlist(_)),
             FaultKind::FailRead | FaultKind::PowerAtRecovery | FaultKind::PowerAtOperation => false,
             _ => true,
         }
     }
 }
 
-struct Drawing<'a> {
-    chance: &'a mut Chance,
-    scene: &'a Scene,
+struct PlanBuilder<'a> {
+    random: &'a mut Random,
+    host_set: &'a HostSet,
     profile: &'a Profile,
     /// Spare hosts that are not used yet.
     spares: Vec<HostId>,
@@ -126,39 +128,40 @@ struct Drawing<'a> {
     demoted: Vec<HostId>,
     /// The number of shards once all splits planned so far have completed.
     shards: u16,
-    acts: Vec<(SimTime, Act)>,
+    acts: Vec<(SimTime, FaultAction)>,
 }
 
-impl Drawing<'_> {
-    fn add(&mut self, at: SimTime, act: Act) {
+impl PlanBuilder<'_> {
+    fn add(&mut self, at: SimTime, act: FaultAction) {
         self.acts.push((at, act));
     }
 
     /// Chooses the host of a fault. Spare hosts are affected too, but less often.
     fn victim(&mut self) -> Option<HostId> {
-        let all = self.scene.all_nodes();
-        let is_any = self.chance.one_in(if self.scene.growth == Growth::None { 4 } else { 2 });
-        let hosts = if is_any || matches!(self.scene.growth, Growth::To(_)) {
+        let all = self.host_set.all_nodes();
+        let is_any =
+            self.random.one_in(if self.host_set.growth == GrowthMode::None { 4 } else { 2 });
+        let hosts = if is_any || matches!(self.host_set.growth, GrowthMode::To(_)) {
             &all
         } else {
-            &self.scene.nodes
+            &self.host_set.nodes
         };
-        self.chance.pick(hosts).copied()
+        self.random.pick(hosts).copied()
     }
 
     fn draw(&mut self, at: SimTime, kind: FaultKind) {
         let Some(host) = self.victim() else { return };
-        let lasting = self.chance.duration(self.profile.lasting.clone());
+        let lasting = self.random.duration(self.profile.lasting.clone());
         let over = at + lasting;
         match kind {
-            FaultKind::Kill => self.crash(at, over, host, Kill::Process),
-            FaultKind::Terminate => self.add(at, Act::Terminate(host)),
-            FaultKind::PowerOff => self.crash(at, over, host, Kill::Power),
-            FaultKind::KillAll => self.crash_all(at, Kill::Process),
-            FaultKind::PowerOffAll => self.crash_all(at, Kill::Power),
+            FaultKind::Kill => self.crash(at, over, host, KillMode::Process),
+            FaultKind::Terminate => self.add(at, FaultAction::Terminate(host)),
+            FaultKind::PowerOff => self.crash(at, over, host, KillMode::Power),
+            FaultKind::KillAll => self.crash_all(at, KillMode::Process),
+            FaultKind::PowerOffAll => self.crash_all(at, KillMode::Power),
             FaultKind::PowerAtOperation => {
-                let ahead = self.chance.within(1..200);
-                self.add(at, Act::FailPowerAfter(host, ahead));
+                let ahead = self.random.within(1..200);
+                self.add(at, FaultAction::FailPowerAfter(host, ahead));
             }
             FaultKind::PowerAtRecovery => self.fail_recovery(at, over, host),
             FaultKind::Isolate
@@ -194,7 +197,7 @@ impl Drawing<'_> {
             | FaultKind::LateAnswers
             | FaultKind::SplitAtChange
             | FaultKind::PowerAtChange
-            | FaultKind::PowerAtCut => self.ambush(at, over, kind),
+            | FaultKind::PowerAtCut => self.triggered_fault(at, over, kind),
             FaultKind::AtLeaderState => self.ambush_leader(at, lasting),
             FaultKind::AtSnapshot => self.ambush_snapshot(at, over, host),
             FaultKind::AddNode
@@ -213,21 +216,21 @@ impl Drawing<'_> {
         }
     }
 
-    fn crash(&mut self, at: SimTime, over: SimTime, host: HostId, how: Kill) {
-        self.add(at, Act::Kill(host, how));
-        self.add(over, Act::Start(host));
+    fn crash(&mut self, at: SimTime, over: SimTime, host: HostId, how: KillMode) {
+        self.add(at, FaultAction::Kill(host, how));
+        self.add(over, FaultAction::Start(host));
     }
 
     fn fail_recovery(&mut self, at: SimTime, over: SimTime, host: HostId) {
-        self.add(at, Act::Kill(host, Kill::Power));
-        let ahead = self.chance.within(1..60);
-        self.add(over, Act::FailPowerAfter(host, ahead));
-        self.add(over, Act::Start(host));
+        self.add(at, FaultAction::Kill(host, KillMode::Power));
+        let ahead = self.random.within(1..60);
+        self.add(over, FaultAction::FailPowerAfter(host, ahead));
+        self.add(over, FaultAction::Start(host));
     }
 
-    fn crash_all(&mut self, at: SimTime, how: Kill) {
-        for host in self.scene.all_nodes() {
-            let over = at + self.chance.duration(self.profile.lasting.clone());
+    fn crash_all(&mut self, at: SimTime, how: KillMode) {
+        for host in self.host_set.all_nodes() {
+            let over = at + self.random.duration(self.profile.lasting.clone());
             self.crash(at, over, host, how);
         }
     }
@@ -238,18 +241,20 @@ impl Drawing<'_> {
     fn pause(&mut self, at: SimTime, lasting: Duration, host: HostId, what: Pause) {
         // Clients stop retrying idempotent writes after a long pause, so avoid long pauses in a
         // long run to a target size.
-        if !self.chance.one_in(LONG_PAUSE_ONE_IN) || matches!(self.scene.growth, Growth::To(_)) {
-            return self.add(at, Act::Pause(host, lasting, what));
+        if !self.random.one_in(LONG_PAUSE_ONE_IN)
+            || matches!(self.host_set.growth, GrowthMode::To(_))
+        {
+            return self.add(at, FaultAction::Pause(host, lasting, what));
         }
-        let (least, most) = *self.chance.pick(&LONG_PAUSES).unwrap_or(&LONG_PAUSES[0]);
-        let rest = self.chance.duration(least..most);
-        let behind = self.chance.duration(self.profile.lasting.clone());
-        self.add(at, Act::Pause(host, lasting + rest + behind, what));
-        self.add(at + lasting, Act::Rest(rest));
+        let (least, most) = *self.random.pick(&LONG_PAUSES).unwrap_or(&LONG_PAUSES[0]);
+        let rest = self.random.duration(least..most);
+        let behind = self.random.duration(self.profile.lasting.clone());
+        self.add(at, FaultAction::Pause(host, lasting + rest + behind, what));
+        self.add(at + lasting, FaultAction::Rest(rest));
     }
 
     fn wire(&mut self, at: SimTime, over: SimTime, host: HostId, kind: FaultKind) {
-        let nodes = self.scene.all_nodes();
+        let nodes = self.host_set.all_nodes();
         match kind {
             FaultKind::Flap => {
                 let links = self.partition(FaultKind::Isolate, host);
@@ -258,35 +263,35 @@ impl Drawing<'_> {
                 }
                 let mut at = at;
                 while at < over {
-                    self.add(at, Act::Cut(links.clone()));
-                    at = at + self.chance.duration(FLAP.0..FLAP.1);
-                    self.add(at, Act::Heal(links.clone()));
-                    at = at + self.chance.duration(FLAP.0..FLAP.1);
+                    self.add(at, FaultAction::Cut(links.clone()));
+                    at = at + self.random.duration(FLAP.0..FLAP.1);
+                    self.add(at, FaultAction::Heal(links.clone()));
+                    at = at + self.random.duration(FLAP.0..FLAP.1);
                 }
             }
             FaultKind::CutClients => {
                 let mut links = Vec::new();
-                for client in &self.scene.clients {
-                    links.extend(self.chance.one_in(2).then_some((*client, host)));
-                    links.extend(self.chance.one_in(2).then_some((host, *client)));
+                for client in &self.host_set.clients {
+                    links.extend(self.random.one_in(2).then_some((*client, host)));
+                    links.extend(self.random.one_in(2).then_some((host, *client)));
                 }
                 self.cut(at, over, links);
             }
             FaultKind::SlowLinks => {
-                let factor = u32::try_from(self.chance.within(5..200)).unwrap_or(5);
-                self.add(at, Act::SlowLinks(host, factor));
-                self.add(over, Act::HastenLinks(host, factor));
+                let factor = u32::try_from(self.random.within(5..200)).unwrap_or(5);
+                self.add(at, FaultAction::SlowLinks(host, factor));
+                self.add(over, FaultAction::HastenLinks(host, factor));
             }
             FaultKind::BreakConnections | FaultKind::LateBytes | FaultKind::DoubleFrames => {
                 let others: Vec<HostId> = nodes.into_iter().filter(|it| *it != host).collect();
-                let Some(other) = self.chance.pick(&others).copied() else { return };
-                let late = self.chance.duration(Duration::ZERO..LATE_MAX);
+                let Some(other) = self.random.pick(&others).copied() else { return };
+                let late = self.random.duration(Duration::ZERO..LATE_MAX);
                 self.add(
                     at,
                     match kind {
-                        FaultKind::LateBytes => Act::BreakLate(host, other, late),
-                        FaultKind::DoubleFrames => Act::RepeatFrames(host, other),
-                        _ => Act::BreakBetween(host, other),
+                        FaultKind::LateBytes => FaultAction::BreakLate(host, other, late),
+                        FaultKind::DoubleFrames => FaultAction::RepeatFrames(host, other),
+                        _ => FaultAction::BreakBetween(host, other),
                     },
                 );
             }
@@ -300,10 +305,10 @@ impl Drawing<'_> {
     /// Chooses the links to cut. Retries unless a link between two initial nodes is cut, because a
     /// spare host may be idle.
     fn partition(&mut self, kind: FaultKind, host: HostId) -> Vec<Link> {
-        let nodes = self.scene.all_nodes();
-        let initial_member = |host: &HostId| self.scene.nodes.contains(host);
+        let nodes = self.host_set.all_nodes();
+        let initial_member = |host: &HostId| self.host_set.nodes.contains(host);
         for _ in 0..DRAWS_MAX {
-            let links = partition::cut(kind, &nodes, host, self.chance);
+            let links = partition::cut(kind, &nodes, host, self.random);
             if links.iter().any(|(from, to)| initial_member(from) && initial_member(to)) {
                 return links;
             }
@@ -313,101 +318,106 @@ impl Drawing<'_> {
 
     fn cut(&mut self, at: SimTime, over: SimTime, links: Vec<Link>) {
         if !links.is_empty() {
-            self.add(at, Act::Cut(links.clone()));
-            self.add(over, Act::Heal(links));
+            self.add(at, FaultAction::Cut(links.clone()));
+            self.add(over, FaultAction::Heal(links));
         }
     }
 
     /// Picks a shard ID between `least` and the last shard.
     fn shard(&mut self, least: u64) -> ShardId {
-        let number = self.chance.within(least..u64::from(self.shards).max(least) + 1);
+        let number = self.random.within(least..u64::from(self.shards).max(least) + 1);
         ShardId(u16::try_from(number).unwrap_or(0))
     }
 
     fn cut_group(&mut self, at: SimTime, over: SimTime, host: HostId) {
         let kinds = [FaultKind::Isolate, FaultKind::Isolate, FaultKind::Deafen, FaultKind::Split];
-        let kind = self.chance.pick(&kinds).copied().unwrap_or(FaultKind::Isolate);
+        let kind = self.random.pick(&kinds).copied().unwrap_or(FaultKind::Isolate);
         let (group, links) = (self.shard(0), self.partition(kind, host));
         if !links.is_empty() {
-            self.add(at, Act::CutGroup(group, links.clone()));
-            self.add(over, Act::HealGroup(group, links));
+            self.add(at, FaultAction::CutGroup(group, links.clone()));
+            self.add(over, FaultAction::HealGroup(group, links));
         }
     }
 
     fn lose_shard(&mut self, at: SimTime, over: SimTime) {
-        let Some(victim) = self.chance.pick(self.scene.minority()).copied() else { return };
+        let Some(victim) = self.random.pick(self.host_set.minority()).copied() else { return };
         let shard = self.shard(1);
-        self.add(at, Act::Kill(victim, Kill::Process));
-        self.add(at, Act::LoseShard(victim, shard));
-        self.add(over, Act::Start(victim));
+        self.add(at, FaultAction::Kill(victim, KillMode::Process));
+        self.add(at, FaultAction::LoseShard(victim, shard));
+        self.add(over, FaultAction::Start(victim));
     }
 
     fn clock(&mut self, at: SimTime, over: SimTime, host: HostId, kind: FaultKind) {
-        let backwards = self.chance.one_in(2);
+        let backwards = self.random.one_in(2);
         let signed = |number: u64| {
             let number = i64::try_from(number).unwrap_or(0);
             if backwards { -number } else { number }
         };
         match kind {
             FaultKind::ClockStop => {
-                self.add(at, Act::ClockRate(host, -1_000_000));
-                self.add(over, Act::RateBack(host, -1_000_000));
+                self.add(at, FaultAction::ClockRate(host, -1_000_000));
+                self.add(over, FaultAction::RateBack(host, -1_000_000));
             }
             FaultKind::ClockJump => {
                 // Up to seconds, or up to days.
-                let most = if self.chance.one_in(2) { 5_000 } else { 200_000_000 };
-                let ms = signed(self.chance.below(most));
-                self.add(at, Act::JumpClock(host, ms));
-                self.add(over, Act::JumpBack(host, ms));
+                let most = if self.random.one_in(2) { 5_000 } else { 200_000_000 };
+                let ms = signed(self.random.below(most));
+                self.add(at, FaultAction::JumpClock(host, ms));
+                self.add(over, FaultAction::JumpBack(host, ms));
             }
             _ => {
-                let most = if self.scene.lease { DRIFT_WITHIN } else { DRIFT_BEYOND };
-                let ppm = signed(self.chance.below(most));
-                self.add(at, Act::ClockRate(host, ppm));
-                self.add(over, Act::RateBack(host, ppm));
+                let most = if self.host_set.lease { DRIFT_WITHIN } else { DRIFT_BEYOND };
+                let ppm = signed(self.random.below(most));
+                self.add(at, FaultAction::ClockRate(host, ppm));
+                self.add(over, FaultAction::RateBack(host, ppm));
             }
         }
     }
 
     fn disk(&mut self, at: SimTime, over: SimTime, host: HostId, kind: FaultKind) {
-        let few = u32::try_from(self.chance.within(1..4)).unwrap_or(1);
+        let few = u32::try_from(self.random.within(1..4)).unwrap_or(1);
         match kind {
             FaultKind::SlowDisk => {
-                let most = if self.chance.one_in(3) { 2_000 } else { 100 };
-                let factor = u32::try_from(self.chance.within(3..most)).unwrap_or(3);
-                self.add(at, Act::SlowDisk(host, factor));
-                self.add(over, Act::HastenDisk(host, factor));
+                let most = if self.random.one_in(3) { 2_000 } else { 100 };
+                let factor = u32::try_from(self.random.within(3..most)).unwrap_or(3);
+                self.add(at, FaultAction::SlowDisk(host, factor));
+                self.add(over, FaultAction::HastenDisk(host, factor));
             }
             FaultKind::FullDisk | FaultKind::FullDisks => {
-                let hosts =
-                    if kind == FaultKind::FullDisk { vec![host] } else { self.scene.all_nodes() };
+                let hosts = if kind == FaultKind::FullDisk {
+                    vec![host]
+                } else {
+                    self.host_set.all_nodes()
+                };
                 for host in hosts {
                     // Preallocated space lasts for a while, so usually leave almost no other free
                     // space.
-                    let most = if self.chance.one_in(4) { 100_000 } else { 2_000 };
-                    let bytes = self.chance.below(most);
-                    self.add(at, Act::FillDisk(host, bytes));
-                    self.add(over, Act::FreeSpace(host, bytes));
+                    let most = if self.random.one_in(4) { 100_000 } else { 2_000 };
+                    let bytes = self.random.below(most);
+                    self.add(at, FaultAction::FillDisk(host, bytes));
+                    self.add(over, FaultAction::FreeSpace(host, bytes));
                 }
             }
-            FaultKind::FailSync => self.add(at, Act::FailSyncs(host, few)),
-            FaultKind::FailWrite => self.add(at, Act::FailWrites(host, few)),
+            FaultKind::FailSync => self.add(at, FaultAction::FailSyncs(host, few)),
+            FaultKind::FailWrite => self.add(at, FaultAction::FailWrites(host, few)),
             // A node rarely reads except at startup, so sometimes restart it too.
             FaultKind::FailRead => {
-                let many = u32::try_from(self.chance.within(1..12)).unwrap_or(1);
-                self.add(at, Act::FailReads(host, many));
-                if self.chance.one_in(2) {
-                    self.crash(at, over, host, Kill::Process);
+                let many = u32::try_from(self.random.within(1..12)).unwrap_or(1);
+                self.add(at, FaultAction::FailReads(host, many));
+                if self.random.one_in(2) {
+                    self.crash(at, over, host, KillMode::Process);
                 }
             }
             _ => {
-                let Some(victim) = self.chance.pick(self.scene.minority()).copied() else { return };
+                let Some(victim) = self.random.pick(self.host_set.minority()).copied() else {
+                    return;
+                };
                 self.add(
                     at,
                     match kind {
-                        FaultKind::FlipBit => Act::FlipBit(victim),
-                        FaultKind::StrayWrite => Act::StrayWrites(victim, few),
-                        _ => Act::LoseFile(victim),
+                        FaultKind::FlipBit => FaultAction::FlipBit(victim),
+                        FaultKind::StrayWrite => FaultAction::StrayWrites(victim, few),
+                        _ => FaultAction::LoseFile(victim),
                     },
                 );
             }
@@ -418,54 +428,55 @@ impl Drawing<'_> {
     /// nodes without the data are therefore cut off beforehand, and the nodes with the data are
     /// down when the others return.
     fn lose_sector(&mut self, at: SimTime, over: SimTime) {
-        let Some(victim) = self.chance.pick(self.scene.minority()).copied() else { return };
-        self.add(over, Act::Kill(victim, Kill::Power));
-        self.add(over, Act::LoseSector(victim));
-        self.add(over, Act::Start(victim));
-        if self.chance.one_in(4) {
+        let Some(victim) = self.random.pick(self.host_set.minority()).copied() else { return };
+        self.add(over, FaultAction::Kill(victim, KillMode::Power));
+        self.add(over, FaultAction::LoseSector(victim));
+        self.add(over, FaultAction::Start(victim));
+        if self.random.one_in(4) {
             return;
         }
-        let nodes = self.scene.nodes.clone();
+        let nodes = self.host_set.nodes.clone();
         let mut others: Vec<HostId> = nodes.iter().copied().filter(|it| *it != victim).collect();
         let mut with_it = Vec::new();
         while with_it.len() < nodes.len() / 2 {
-            with_it.push(others.remove(self.chance.index(others.len())));
+            with_it.push(others.remove(self.random.index(others.len())));
         }
         let links: Vec<Link> =
             others.iter().flat_map(|host| partition::around(*host, &nodes)).collect();
-        self.add(at, Act::Cut(links.clone()));
-        self.add(over, Act::Heal(links));
-        let back = over + self.chance.duration(self.profile.lasting.clone());
+        self.add(at, FaultAction::Cut(links.clone()));
+        self.add(over, FaultAction::Heal(links));
+        let back = over + self.random.duration(self.profile.lasting.clone());
         for host in with_it {
-            self.crash(over, back, host, Kill::Process);
+            self.crash(over, back, host, KillMode::Process);
         }
     }
 
-    fn ambush(&mut self, at: SimTime, over: SimTime, kind: FaultKind) {
-        let nodes = self.scene.all_nodes();
+    fn triggered_fault(&mut self, at: SimTime, over: SimTime, kind: FaultKind) {
+        let nodes = self.host_set.all_nodes();
         let (moment, strike, until) = match kind {
             FaultKind::CutAtHandOver => {
-                self.add(at, Act::Order(Order::Transfer(None)));
-                (Moment::HandsOver, Strike::Deafen(nodes), at + HAND_OVER)
+                self.add(at, FaultAction::Order(AdminOp::Transfer(None)));
+                (TriggerPoint::HandsOver, TriggerAction::Deafen(nodes), at + HAND_OVER)
             }
             FaultKind::LateAnswers => {
                 // Delay the responses by about an election timeout.
-                let factor = u32::try_from(self.chance.within(200..1_000)).unwrap_or(200);
-                (Moment::AsksQuorum, Strike::Delay(nodes, factor), at + QUESTION)
+                let factor = u32::try_from(self.random.within(200..1_000)).unwrap_or(200);
+                (TriggerPoint::AsksQuorum, TriggerAction::Delay(nodes, factor), at + QUESTION)
             }
             FaultKind::SplitAtChange => {
                 let links = self.partition(FaultKind::Split, HostId(0));
                 if links.is_empty() {
                     return;
                 }
-                (Moment::ChangesMembers, Strike::Cut(links), at + CHANGE)
+                (TriggerPoint::ChangesMembers, TriggerAction::Cut(links), at + CHANGE)
             }
             FaultKind::PowerAtCut => {
-                let all = self.chance.one_in(2);
-                let strike = if all { Strike::PowerOffAll(nodes) } else { Strike::PowerOff };
-                (Moment::CutsLog, strike, at + CHANGE)
+                let all = self.random.one_in(2);
+                let strike =
+                    if all { TriggerAction::PowerOffAll(nodes) } else { TriggerAction::PowerOff };
+                (TriggerPoint::CutsLog, strike, at + CHANGE)
             }
-            _ => (Moment::ChangesMembers, Strike::PowerOff, at + CHANGE),
+            _ => (TriggerPoint::ChangesMembers, TriggerAction::PowerOff, at + CHANGE),
         };
         let most = match kind {
             FaultKind::CutAtHandOver => 1,
@@ -476,85 +487,97 @@ impl Drawing<'_> {
             // A few times as long as a message to another host takes.
             _ => 20_000,
         };
-        let after = Duration::from_micros(self.chance.below(most));
+        let after = Duration::from_micros(self.random.below(most));
         let lasting = over - at;
-        self.add(at, Act::Wait(Ambush { moment, skips: 0, after, strike, lasting, until }));
+        self.add(
+            at,
+            FaultAction::Wait(TriggeredFault { moment, skips: 0, after, strike, lasting, until }),
+        );
     }
 
     fn ambush_leader(&mut self, at: SimTime, lasting: Duration) {
-        let moment = match self.chance.below(5) {
-            0 => Moment::Replicates,
-            1 | 2 => Moment::RunsTrial,
-            _ => Moment::HoldsDraft,
+        let moment = match self.random.below(5) {
+            0 => TriggerPoint::Replicates,
+            1 | 2 => TriggerPoint::RunsTrial,
+            _ => TriggerPoint::HoldsDraft,
         };
-        let nodes = self.scene.all_nodes();
-        let strike = match self.chance.below(12) {
-            0..=4 => Strike::Pause,
-            5..=8 => Strike::Transfer(self.chance.pick(&[1, 5, 10, 20]).copied().unwrap_or(1)),
-            9 => Strike::Isolate(nodes),
-            10 => Strike::Deafen(nodes),
-            _ => Strike::PowerOff,
+        let nodes = self.host_set.all_nodes();
+        let strike = match self.random.below(12) {
+            0..=4 => TriggerAction::Pause,
+            5..=8 => {
+                TriggerAction::Transfer(self.random.pick(&[1, 5, 10, 20]).copied().unwrap_or(1))
+            }
+            9 => TriggerAction::Isolate(nodes),
+            10 => TriggerAction::Deafen(nodes),
+            _ => TriggerAction::PowerOff,
         };
         // Most faults last about as long as an election, so that clients still await their replies.
-        let brief = self.chance.duration(ELECTION.0..ELECTION.1);
-        let lasting = if self.chance.one_in(4) { lasting } else { brief };
+        let brief = self.random.duration(ELECTION.0..ELECTION.1);
+        let lasting = if self.random.one_in(4) { lasting } else { brief };
         // A draft ends after one round trip, but a trial can last until more writes have arrived.
-        let most = self.chance.pick(&[1, 1, 100, 20_000]).copied().unwrap_or(1);
-        let after = Duration::from_micros(self.chance.below(most));
-        let (skips, until) = (self.chance.below(2), at + CHANGE);
-        self.add(at, Act::Wait(Ambush { moment, skips, after, strike, lasting, until }));
+        let most = self.random.pick(&[1, 1, 100, 20_000]).copied().unwrap_or(1);
+        let after = Duration::from_micros(self.random.below(most));
+        let (skips, until) = (self.random.below(2), at + CHANGE);
+        self.add(
+            at,
+            FaultAction::Wait(TriggeredFault { moment, skips, after, strike, lasting, until }),
+        );
     }
 
     /// Cuts `host` off until `over`, so that the leader may have compacted the missed entries.
     fn ambush_snapshot(&mut self, at: SimTime, over: SimTime, host: HostId) {
         let links = self.partition(FaultKind::Isolate, host);
         self.cut(at, over, links);
-        let is_late = self.chance.one_in(4);
-        let moment = if is_late { Moment::InstallsSnapshot } else { Moment::SendsSnapshot };
-        let strike = match self.chance.below(8) {
-            0..=3 => Strike::Disconnect(self.scene.all_nodes()),
-            4 => Strike::Isolate(self.scene.all_nodes()),
-            5 => Strike::Pause,
-            6 => Strike::Transfer(1),
-            _ => Strike::PowerOff,
+        let is_late = self.random.one_in(4);
+        let moment =
+            if is_late { TriggerPoint::InstallsSnapshot } else { TriggerPoint::SendsSnapshot };
+        let strike = match self.random.below(8) {
+            0..=3 => TriggerAction::Disconnect(self.host_set.all_nodes()),
+            4 => TriggerAction::Isolate(self.host_set.all_nodes()),
+            5 => TriggerAction::Pause,
+            6 => TriggerAction::Transfer(1),
+            _ => TriggerAction::PowerOff,
         };
         // A transfer takes a few round trips.
-        let most = self.chance.pick(&[2_000, 10_000, 50_000]).copied().unwrap_or(1);
-        let after = Duration::from_micros(self.chance.below(most));
-        let (lasting, until) = (self.chance.duration(ELECTION.0..ELECTION.1), over + CHANGE);
-        self.add(at, Act::Wait(Ambush { moment, skips: 0, after, strike, lasting, until }));
+        let most = self.random.pick(&[2_000, 10_000, 50_000]).copied().unwrap_or(1);
+        let after = Duration::from_micros(self.random.below(most));
+        let (lasting, until) = (self.random.duration(ELECTION.0..ELECTION.1), over + CHANGE);
+        self.add(
+            at,
+            FaultAction::Wait(TriggeredFault { moment, skips: 0, after, strike, lasting, until }),
+        );
     }
 
     fn members(&mut self, at: SimTime, host: HostId, kind: FaultKind) {
         match kind {
             FaultKind::AddNode => {
                 if let Some(spare) = self.spares.pop() {
-                    self.add(at, Act::Enlist(spare));
+                    self.add(at, FaultAction::Enlist(spare));
                 }
             }
             FaultKind::Transfer => {
-                let to = self.chance.one_in(2).then_some(host);
-                self.add(at, Act::Order(Order::Transfer(to)));
+                let to = self.random.one_in(2).then_some(host);
+                self.add(at, FaultAction::Order(AdminOp::Transfer(to)));
             }
             FaultKind::SucceedNode => {
                 if let Some(new) = self.spares.pop() {
-                    self.add(at, Act::Order(Order::Succeed { old: host, new }));
+                    self.add(at, FaultAction::Order(AdminOp::Succeed { old: host, new }));
                 }
             }
             FaultKind::DemoteNode => {
                 self.demoted.push(host);
-                self.add(at, Act::Order(Order::Demote(host)));
+                self.add(at, FaultAction::Order(AdminOp::Demote(host)));
             }
             FaultKind::PromoteNode => {
                 // Most nodes are already voters, so prefer a demoted node.
-                let host = self.chance.pick(&self.demoted).copied().unwrap_or(host);
-                self.add(at, Act::Order(Order::Promote(host)));
+                let host = self.random.pick(&self.demoted).copied().unwrap_or(host);
+                self.add(at, FaultAction::Order(AdminOp::Promote(host)));
             }
             _ if self.removable == 0 => {}
-            FaultKind::ReplaceNode => self.add(at, Act::Order(Order::Replace(host))),
+            FaultKind::ReplaceNode => self.add(at, FaultAction::Order(AdminOp::Replace(host))),
             _ => {
                 self.removable -= 1;
-                self.add(at, Act::Order(Order::Remove(host)));
+                self.add(at, FaultAction::Order(AdminOp::Remove(host)));
             }
         }
     }
@@ -595,9 +618,9 @@ mod tests {
 
     #[test]
     fn plan_is_deterministic_and_ends_on_time() {
-        let scene = Scene::new(3, 1, 4, false);
+        let host_set = HostSet::new(3, 1, 4, false);
         for seed in 0..50 {
-            let draw = || Plan::draw(&mut Chance::new(seed, "plan"), &Profile::all(), &scene);
+            let draw = || Plan::draw(&mut Random::new(seed, "plan"), &Profile::all(), &host_set);
             let plan = draw();
             let acts = plan.steps();
             assert_eq!(acts, draw().steps());
@@ -610,12 +633,12 @@ mod tests {
     #[test]
     fn every_planned_partition_cuts_a_link() {
         for nodes in [1, 3, 5] {
-            let scene = Scene::new(nodes, 2, 4, false);
+            let host_set = HostSet::new(nodes, 2, 4, false);
             let mut drawn = 0;
             for seed in 0..100 {
-                let plan = Plan::draw(&mut Chance::new(seed, "plan"), &Profile::all(), &scene);
+                let plan = Plan::draw(&mut Random::new(seed, "plan"), &Profile::all(), &host_set);
                 for (_, act) in plan.faults.iter().flat_map(|fault| &fault.acts) {
-                    let Act::Cut(links) = act else { continue };
+                    let FaultAction::Cut(links) = act else { continue };
                     assert!(!links.is_empty(), "seed {seed}");
                     drawn += 1;
                 }
@@ -626,10 +649,11 @@ mod tests {
 
     #[test]
     fn every_kind_is_drawn_by_some_seed() {
-        let scene = Scene { shards: 2, growth: Growth::Drawn, ..Scene::new(5, 2, 4, false) };
+        let host_set =
+            HostSet { shards: 2, growth: GrowthMode::Drawn, ..HostSet::new(5, 2, 4, false) };
         let drawn = |seed| {
             let profile = Profile::all().with_shards().with_growth().with_swarm();
-            let plan = Plan::draw(&mut Chance::new(seed, "plan"), &profile, &scene);
+            let plan = Plan::draw(&mut Random::new(seed, "plan"), &profile, &host_set);
             plan.faults.into_iter().map(|fault| fault.kind)
         };
         let kinds: std::collections::BTreeSet<FaultKind> = (0..200).flat_map(drawn).collect();

@@ -5,7 +5,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use super::kind::FaultKind;
-use crate::world::Chance;
+use crate::world::Random;
 
 /// The faults that a run may have.
 #[derive(Clone, Debug)]
@@ -324,16 +324,16 @@ impl Profile {
     }
 
     /// Chooses the kinds for a seed.
-    pub(super) fn draw_kinds(&self, chance: &mut Chance) -> Vec<FaultKind> {
+    pub(super) fn draw_kinds(&self, random: &mut Random) -> Vec<FaultKind> {
         let mut all = self.kinds.clone();
         all.dedup();
-        let left_out = chance.within(self.left_out_in_ten.clone());
+        let left_out = random.within(self.left_out_in_ten.clone());
         let is_kept =
-            |kind: &FaultKind| *kind == FaultKind::AtLeaderState || chance.below(10) >= left_out;
+            |kind: &FaultKind| *kind == FaultKind::AtLeaderState || random.below(10) >= left_out;
         let kept: Vec<FaultKind> = all.iter().copied().filter(is_kept).collect();
         let mut kept = if kept.is_empty() { all } else { kept };
         // If a profile has only kinds that damage disks, every seed uses them.
-        let damage = chance.one_in(2) || kept.iter().all(|kind| kind.is_damage());
+        let damage = random.one_in(2) || kept.iter().all(|kind| kind.is_damage());
         kept.retain(|kind| if damage { !SHRINKING.contains(kind) } else { !kind.is_damage() });
         self.kinds.iter().copied().filter(|kind| kept.contains(kind)).collect()
     }

@@ -1,11 +1,11 @@
 //! Describes the hosts that a fault plan can target: initial nodes, spare nodes and clients.
 
-use crate::growth::Growth;
+use crate::growth::GrowthMode;
 use crate::world::HostId;
 
 /// The hosts of a run. Their IDs are correct only if the cluster was added to the world first.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Scene {
+pub struct HostSet {
     /// The nodes that the cluster is bootstrapped with.
     pub nodes: Vec<HostId>,
     /// The spare hosts, whose nodes may join the cluster later.
@@ -17,10 +17,10 @@ pub struct Scene {
     /// The initial number of shards.
     pub shards: u16,
     /// What initiates splits and moves.
-    pub growth: Growth,
+    pub growth: GrowthMode,
 }
 
-impl Scene {
+impl HostSet {
     /// Creates an unsharded scene with the specified number of hosts of each type.
     pub fn new(nodes: u64, spares: u64, clients: u64, lease: bool) -> Self {
         let hosts: Vec<HostId> =
@@ -34,7 +34,7 @@ impl Scene {
             clients: clients.into(),
             lease,
             shards: 0,
-            growth: Growth::None,
+            growth: GrowthMode::None,
         }
     }
 

@@ -14,9 +14,9 @@ use quorate_node::{Config, Node, StartError};
 
 use crate::check::whole;
 use crate::cluster::NodeSpec;
-use crate::observe::{MemberObserver, Members, Watch};
+use crate::observe::{MemberObserver, Members, RunObserver};
 use crate::world::HostId;
-use crate::world::net::Labelled;
+use crate::world::net::LabelledNet;
 
 thread_local! {
     /// The running processes by number. A node's configuration must be `Send` and the checks are
@@ -30,7 +30,7 @@ pub(super) struct Process {
     number: u64,
     host: HostId,
     first_shards: u16,
-    watch: Rc<Watch>,
+    watch: Rc<RunObserver>,
     pub(super) members: Rc<Members>,
 }
 
@@ -55,9 +55,9 @@ impl Drop for Process {
 
 /// Unregisters a member when its tasks are dropped. Otherwise the checks would keep its node alive,
 /// and with it the node's lock.
-struct Running(ShardId, Weak<Members>);
+struct MemberGuard(ShardId, Weak<Members>);
 
-impl Drop for Running {
+impl Drop for MemberGuard {
     fn drop(&mut self) {
         let Some(members) = self.1.upgrade() else { return };
         let node = members.running.borrow_mut().remove(&self.0);
@@ -73,7 +73,7 @@ impl ShardStarter for Starter {
         let process = PROCESSES.with_borrow(|all| all.get(&self.0)?.upgrade());
         let process = process.expect("no task outlives its process");
         let shard = ShardId(config.sharding.shard());
-        let env = Env { net: Arc::new(Labelled(Arc::clone(&env.net), shard.0)), ..env.clone() };
+        let env = Env { net: Arc::new(LabelledNet(Arc::clone(&env.net), shard.0)), ..env.clone() };
         Box::pin(async move {
             let Process { host, first_shards, watch, .. } = &*process;
             let seat = Rc::new(MemberObserver::of_group(*host, shard, *first_shards, watch));
@@ -83,7 +83,7 @@ impl ShardStarter for Starter {
                 Ok(node) => {
                     seat.lacks_number.set(node.status().node == 0);
                     process.members.running.borrow_mut().insert(shard, node.clone());
-                    let running = Running(shard, Rc::downgrade(&process.members));
+                    let running = MemberGuard(shard, Rc::downgrade(&process.members));
                     env.tasks.spawn(Box::pin(async move {
                         let _running = running;
                         std::future::pending::<()>().await;

@@ -17,13 +17,13 @@ use quorate_node::observer::{Activity, AppliedEntryId, Catalog, SimulationObserv
 use quorate_node::shards::ShardSplitPhase;
 
 use super::standing::ShardMetadata;
-use super::{Checks, Hashing, Watch};
-use crate::check::following::Copied;
+use super::{Checks, HashFrequency, RunObserver};
+use crate::check::following::CopiedConfig;
 use crate::check::machine::State;
 use crate::check::violation::Violation;
 use crate::check::{ownership, splits};
 use crate::coverage::RoleChange;
-use crate::fault::Moment;
+use crate::fault::TriggerPoint;
 use crate::shards::name_of;
 use crate::world::HostId;
 use crate::world::rng::fold;
@@ -43,7 +43,7 @@ pub struct MemberObserver {
     group: Option<ShardId>,
     /// The initial number of shards. All other shards are created by splits.
     first_shards: u16,
-    watch: Rc<Watch>,
+    watch: Rc<RunObserver>,
     /// Whether this shard member started without a node ID and has not received one yet.
     pub(crate) lacks_number: Cell<bool>,
     /// What the member was doing after its last event loop iteration.
@@ -65,14 +65,19 @@ fn content(state: &Keyspace) -> Option<u64> {
 
 impl MemberObserver {
     /// Creates the observer for a node of an unsharded cluster.
-    pub fn new(host: HostId, watch: &Rc<Watch>) -> Self {
+    pub fn new(host: HostId, watch: &Rc<RunObserver>) -> Self {
         let (lacks_number, activity, standing, before) = Default::default();
         let watch = Rc::clone(watch);
         Self { host, group: None, first_shards: 0, watch, lacks_number, activity, standing, before }
     }
 
     /// Creates the observer for a member of `group`, in a cluster that started with `first_shards`.
-    pub fn of_group(host: HostId, group: ShardId, first_shards: u16, watch: &Rc<Watch>) -> Self {
+    pub fn of_group(
+        host: HostId,
+        group: ShardId,
+        first_shards: u16,
+        watch: &Rc<RunObserver>,
+    ) -> Self {
         Self { group: Some(group), first_shards, ..Self::new(host, watch) }
     }
 
@@ -119,7 +124,7 @@ impl MemberObserver {
             if state.applied() <= checks.newest {
                 return None;
             }
-            (checks.newest, checks.copied) = (state.applied(), Some(Copied::of(state)));
+            (checks.newest, checks.copied) = (state.applied(), Some(CopiedConfig::of(state)));
             let had_foreign = std::mem::replace(&mut checks.has_foreign, state.has_foreign());
             let looks = looks_at_keys || (had_foreign && !checks.has_foreign);
             let serves = *stage != Some(ShardSplitPhase::Forked { at: Index(state.applied()) });
@@ -133,7 +138,8 @@ impl MemberObserver {
         let now = &*self.standing.borrow();
         let begins =
             matches!(now.stage, Some(ShardSplitPhase::Forked { at }) if at.next() == index);
-        let moment = begins.then_some(Moment::ChildCommits).or_else(|| now.moment_since(before?));
+        let moment =
+            begins.then_some(TriggerPoint::ChildCommits).or_else(|| now.moment_since(before?));
         let Some((moment, group)) = moment.zip(self.group.and(now.group)) else { return };
         if now.stage == Some(ShardSplitPhase::Cancelled)
             && before.is_some_and(ShardMetadata::is_made)
@@ -153,7 +159,7 @@ impl MemberObserver {
         }
     }
 
-    fn note(&self, moment: Moment) {
+    fn note(&self, moment: TriggerPoint) {
         self.watch.moments.borrow_mut().push((self.host, moment));
     }
 }
@@ -234,7 +240,7 @@ impl SimulationObserver for MemberObserver {
         let (index, stage) = (state.applied(), self.standing.borrow().stage);
         self.check_in(parent, |checks| checks.machines.compare(node, Index(index), held));
         self.check(|_| splits::fork(stage, index));
-        self.note(Moment::Forks);
+        self.note(TriggerPoint::Forks);
     }
 
     fn leased(&self, _: NodeId) {
@@ -248,9 +254,9 @@ impl SimulationObserver for MemberObserver {
             Activity::Leaderless => self.count_role_change(before, RoleChange::LosesLeader),
             Activity::Following => self.count_role_change(before, RoleChange::Follows),
             Activity::Idle => {}
-            Activity::Replicating => self.note(Moment::Replicates),
-            Activity::Trial => self.note(Moment::RunsTrial),
-            Activity::Draft => self.note(Moment::HoldsDraft),
+            Activity::Replicating => self.note(TriggerPoint::Replicates),
+            Activity::Trial => self.note(TriggerPoint::RunsTrial),
+            Activity::Draft => self.note(TriggerPoint::HoldsDraft),
         }
     }
 
@@ -267,11 +273,11 @@ impl SimulationObserver for MemberObserver {
         let has_forked = now == Some(ShardSplitPhase::Forked { at: index });
         let is_split = matches!(now, Some(ShardSplitPhase::Made { at, .. }) if at == index);
         let looks = match self.watch.hashing.get() {
-            Hashing::Never => false,
+            HashFrequency::Never => false,
             _ if is_split || has_forked => true,
-            Hashing::Rarely => index.0.is_multiple_of(LARGE_CONTENT_EVERY),
-            Hashing::Sometimes => index.0.is_multiple_of(CONTENT_EVERY),
-            Hashing::Always => true,
+            HashFrequency::Rarely => index.0.is_multiple_of(LARGE_CONTENT_EVERY),
+            HashFrequency::Sometimes => index.0.is_multiple_of(CONTENT_EVERY),
+            HashFrequency::Always => true,
         };
         let content = if looks { content(state) } else { None };
         let held = State { digest: state.digest(), content };

@@ -8,7 +8,7 @@ use quorate_consensus::MembershipConfig;
 use quorate_node::observer::Catalog;
 use quorate_node::shards::ShardSplitPhase;
 
-use crate::fault::Moment;
+use crate::fault::TriggerPoint;
 
 /// The shard metadata that the checks need from a member's catalog.
 #[derive(Clone, Debug, Default)]
@@ -68,26 +68,26 @@ impl ShardMetadata {
     }
 
     /// Returns the split or move step that changed the metadata from `before` to `self`, if any.
-    pub(super) fn moment_since(&self, before: &Self) -> Option<Moment> {
+    pub(super) fn moment_since(&self, before: &Self) -> Option<TriggerPoint> {
         let is_new = self.stage != before.stage;
         let is_shard = self.group == before.group && self.group > Some(ShardId::ROOT);
         let all = [
-            (self.planned.is_some() && self.planned != before.planned, Moment::Planned),
-            (self.shards > before.shards, Moment::MapChanged),
-            (self.has_all_learners && !before.has_all_learners, Moment::LearnersJoined),
-            (is_new && self.is_made(), Moment::SplitApplied),
+            (self.planned.is_some() && self.planned != before.planned, TriggerPoint::Planned),
+            (self.shards > before.shards, TriggerPoint::MapChanged),
+            (self.has_all_learners && !before.has_all_learners, TriggerPoint::LearnersJoined),
+            (is_new && self.is_made(), TriggerPoint::SplitApplied),
             (
                 is_new
                     && matches!(
                         self.stage,
                         Some(ShardSplitPhase::Ended | ShardSplitPhase::Cancelled)
                     ),
-                Moment::SplitEnded,
+                TriggerPoint::SplitEnded,
             ),
-            (is_shard && self.members > before.members, Moment::Added),
-            (is_shard && self.members < before.members, Moment::Removed),
-            (is_shard && self.voters > before.voters, Moment::Promoted),
-            (is_shard && self.voters < before.voters, Moment::Demoted),
+            (is_shard && self.members > before.members, TriggerPoint::Added),
+            (is_shard && self.members < before.members, TriggerPoint::Removed),
+            (is_shard && self.voters > before.voters, TriggerPoint::Promoted),
+            (is_shard && self.voters < before.voters, TriggerPoint::Demoted),
         ];
         all.into_iter().find(|(is_so, _)| *is_so).map(|(_, moment)| moment)
     }

@@ -8,7 +8,7 @@ use quorate_api::shards::ShardId;
 use super::{LOOK, Run};
 use crate::check::following;
 use crate::client::operator::Request;
-use crate::growth::{self, Growth, Next};
+use crate::growth::{self, GrowthMode, NextAction};
 use crate::setup::Setup;
 
 /// Several times what the probe takes to connect and to read a key through a link.
@@ -32,11 +32,11 @@ impl Run<'_> {
         };
         self.clients.in_use.set(self.cluster.staying().len());
         let watch = self.cluster.watch();
-        let Some(layout) = watch.layout().filter(|_| self.office.is_idle()) else { return };
+        let Some(layout) = watch.layout().filter(|_| self.operator_queue.is_idle()) else { return };
         let roots = watch.members().into_iter().filter(|(_, group, _)| *group == ShardId::ROOT);
         let reported = roots.map(|(.., root)| root.table().loads.len()).max().unwrap_or(0);
         match way.next(&layout, reported as u64) {
-            Next::Machines(count) => {
+            NextAction::Machines(count) => {
                 let count = usize::try_from(count).unwrap_or(usize::MAX);
                 for host in self.cluster.hosts().into_iter().take(count) {
                     if self.cluster.enlist(host) {
@@ -44,16 +44,17 @@ impl Run<'_> {
                     }
                 }
             }
-            Next::Order(order) => self.office.order(Request::Reshape(order)),
-            Next::Wait => {}
-            Next::Rest => self.ends = self.world.now(),
+            NextAction::Order(order) => self.operator_queue.order(Request::Reshape(order)),
+            NextAction::Wait => {}
+            NextAction::Rest => self.ends = self.world.now(),
         }
     }
 
     /// Checks that the shards converge to the root group's configuration, and that splits and moves
     /// finish without leftovers.
     pub(super) fn prove_rest_of_shards(&mut self, setup: &Setup) {
-        let more = if setup.growth == Growth::None { Duration::ZERO } else { growth::ENDS_WITHIN };
+        let more =
+            if setup.growth == GrowthMode::None { Duration::ZERO } else { growth::ENDS_WITHIN };
         let (watch, until) = (self.cluster.watch(), self.world.now() + following::WITHIN + more);
         loop {
             watch.look();
@@ -64,7 +65,7 @@ impl Run<'_> {
             }
             self.wait(LOOK, || false);
         }
-        if let Some(layout) = watch.layout().filter(|_| setup.growth != Growth::None) {
+        if let Some(layout) = watch.layout().filter(|_| setup.growth != GrowthMode::None) {
             let (machines, shards) = (self.cluster.staying().len(), layout.map.count());
             self.clients.now.count(&format!("it ended with {machines} machines, {shards} shards"));
         }

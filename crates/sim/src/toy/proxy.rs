@@ -10,18 +10,18 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::Defect;
 use super::server::STALE;
-use super::store::{Words, words};
+use super::store::{CommandArgs, words};
 use crate::cluster::NodeSpec;
 use crate::resp::{Frame, Reader, encode, encode_request};
 
 /// The replies that a proxy with stale reads remembers.
-type Memory = Rc<RefCell<BTreeMap<String, (Mono, Frame)>>>;
+type ReplyCache = Rc<RefCell<BTreeMap<String, (Mono, Frame)>>>;
 
 pub(super) async fn serve(spec: NodeSpec, defect: Defect) {
     let env = spec.env;
     let Ok(mut listener) = env.net.listen(&spec.addr) else { return };
     let Some(server) = spec.members.first().map(|member| member.addr.clone()) else { return };
-    let memory = Memory::default();
+    let memory = ReplyCache::default();
     while let Ok(stream) = std::future::poll_fn(|cx| listener.poll_accept(cx)).await {
         let (inner, server, memory) = (env.clone(), server.clone(), Rc::clone(&memory));
         env.tasks.spawn(Box::pin(async move {
@@ -47,7 +47,7 @@ async fn answer(
     env: &Env,
     mut stream: Box<dyn Stream>,
     server: &str,
-    memory: &Memory,
+    memory: &ReplyCache,
 ) -> io::Result<()> {
     let mut inner = env.net.connect(server).await?;
     let (mut requests, mut replies) = (Reader::default(), Reader::default());
@@ -72,7 +72,7 @@ async fn answer(
     }
 }
 
-fn remembered(env: &Env, memory: &Memory, key: &str) -> Option<Frame> {
+fn remembered(env: &Env, memory: &ReplyCache, key: &str) -> Option<Frame> {
     let mut memory = memory.borrow_mut();
     let (since, reply) = memory.get(key)?.clone();
     if env.clock.now().since(since) < STALE {
@@ -85,7 +85,7 @@ fn remembered(env: &Env, memory: &Memory, key: &str) -> Option<Frame> {
 async fn forward(
     inner: &mut Box<dyn Stream>,
     replies: &mut Reader,
-    words: &Words,
+    words: &CommandArgs,
 ) -> io::Result<Frame> {
     let mut bytes = Vec::new();
     let words: Vec<&str> = words.iter().map(String::as_str).collect();

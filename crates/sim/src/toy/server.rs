@@ -8,12 +8,12 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::{mpsc, oneshot};
 
 use super::Defect;
-use super::store::{Log, Store, Words, is_read, words};
+use super::store::{CommandArgs, Log, Store, is_read, words};
 use crate::cluster::NodeSpec;
 use crate::resp::{Frame, Reader, encode};
 
 /// The commands of a transaction, or a single one; and the channel for the replies.
-type Request = (Vec<Words>, oneshot::Sender<Vec<Frame>>);
+type Request = (Vec<CommandArgs>, oneshot::Sender<Vec<Frame>>);
 
 pub(super) async fn serve(spec: NodeSpec, defect: Defect) {
     let env = spec.env;
@@ -62,7 +62,7 @@ impl Writer {
         }
     }
 
-    fn execute(&mut self, commands: &[Words]) -> Vec<Frame> {
+    fn execute(&mut self, commands: &[CommandArgs]) -> Vec<Frame> {
         let frames = commands.iter().map(|command| self.store.execute(command)).collect();
         let torn = self.defect == Defect::TornBlocks && commands.len() > 1;
         if let Some(last) = commands.last().filter(|last| torn && !is_read(last))
@@ -75,7 +75,7 @@ impl Writer {
     }
 
     /// Writes and syncs on another thread; true when the data is durable (or the disk says so).
-    async fn persist(&self, commands: &[Words]) -> bool {
+    async fn persist(&self, commands: &[CommandArgs]) -> bool {
         let (sender, receiver) = oneshot::channel();
         let (log, commands) = (Arc::clone(&self.log), commands.to_vec());
         let lazy = self.defect == Defect::LazySync;
@@ -91,7 +91,7 @@ impl Writer {
 /// Serves one connection, replying to its requests in order.
 async fn talk(mut stream: Box<dyn Stream>, writer: &mpsc::Sender<Request>) -> Option<()> {
     let mut reader = Reader::default();
-    let mut multi: Option<Vec<Words>> = None;
+    let mut multi: Option<Vec<CommandArgs>> = None;
     let mut buffer = [0; 1024];
     loop {
         let len = stream.read(&mut buffer).await.ok().filter(|len| *len > 0)?;
@@ -120,7 +120,7 @@ async fn talk(mut stream: Box<dyn Stream>, writer: &mpsc::Sender<Request>) -> Op
     }
 }
 
-async fn ask(writer: &mpsc::Sender<Request>, commands: Vec<Words>) -> Option<Vec<Frame>> {
+async fn ask(writer: &mpsc::Sender<Request>, commands: Vec<CommandArgs>) -> Option<Vec<Frame>> {
     let (sender, receiver) = oneshot::channel();
     writer.send((commands, sender)).await.ok()?;
     receiver.await.ok()

@@ -16,19 +16,19 @@ use crate::world::rng::fold;
 const HEADER: usize = 16;
 
 /// A command's words.
-pub(super) type Words = Vec<String>;
+pub(super) type CommandArgs = Vec<String>;
 
 #[derive(Debug, Default)]
 pub(super) struct Store {
     values: BTreeMap<String, String>,
 }
 
-pub(super) fn is_read(words: &Words) -> bool {
+pub(super) fn is_read(words: &CommandArgs) -> bool {
     words.first().is_some_and(|word| word == "GET")
 }
 
 impl Store {
-    pub(super) fn execute(&mut self, words: &Words) -> Frame {
+    pub(super) fn execute(&mut self, words: &CommandArgs) -> Frame {
         let words: Vec<&str> = words.iter().map(String::as_str).collect();
         match *words.as_slice() {
             ["GET", key] => self.values.get(key).cloned().map_or(Frame::Nil, Frame::Bulk),
@@ -91,7 +91,7 @@ impl Log {
         Ok((Self { file, len }, store))
     }
 
-    pub(super) fn append(&mut self, commands: &[Words]) -> io::Result<()> {
+    pub(super) fn append(&mut self, commands: &[CommandArgs]) -> io::Result<()> {
         let mut payload = Vec::new();
         for words in commands {
             let words: Vec<&str> = words.iter().map(String::as_str).collect();
@@ -118,7 +118,7 @@ fn record(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
     (len > 0 && fold(0, payload) == u64::from_le_bytes(*check)).then_some((payload, rest))
 }
 
-fn commands(payload: &[u8]) -> Vec<Words> {
+fn commands(payload: &[u8]) -> Vec<CommandArgs> {
     let mut reader = Reader::default();
     reader.feed(payload);
     let mut commands = Vec::new();
@@ -129,7 +129,7 @@ fn commands(payload: &[u8]) -> Vec<Words> {
 }
 
 /// A request's words.
-pub(super) fn words(frame: Frame) -> Option<Words> {
+pub(super) fn words(frame: Frame) -> Option<CommandArgs> {
     let Frame::Array(frames) = frame else { return None };
     let word = |frame| match frame {
         Frame::Bulk(word) => Some(word),

@@ -18,7 +18,7 @@ use quorate_env::clock::Sleep;
 use quorate_env::{Clock, Mono};
 
 use self::state::{HostClock, TimerKey};
-use super::host::{HostId, Life, Pause};
+use super::host::{HostId, Incarnation, Pause};
 use super::lock::lock;
 use super::shared::Shared;
 use super::time::nanos;
@@ -95,7 +95,7 @@ impl Shared {
         });
     }
 
-    fn elapsed(&self, life: &Life) -> (u64, u64) {
+    fn elapsed(&self, life: &Incarnation) -> (u64, u64) {
         let clocks = lock(&self.clocks);
         clocks.hosts.get(&life.host).map_or((0, 0), |it| (it.origin, it.elapsed(self.now())))
     }
@@ -104,7 +104,7 @@ impl Shared {
 /// The clock of a host, as a process sees it.
 pub(crate) struct SimClock {
     pub(crate) shared: Arc<Shared>,
-    pub(crate) life: Arc<Life>,
+    pub(crate) life: Arc<Incarnation>,
 }
 
 impl Clock for SimClock {
@@ -133,7 +133,7 @@ impl Clock for SimClock {
 
 struct SimSleep {
     shared: Arc<Shared>,
-    life: Arc<Life>,
+    life: Arc<Incarnation>,
     at: u64,
     key: Option<TimerKey>,
 }

@@ -26,9 +26,9 @@ use quorate_env::{Disk, DiskFile, OpenMode};
 
 pub use self::control::{DiskControl, DiskCopy};
 use self::device::Device;
-pub use self::device::{Failure, Struck};
+pub use self::device::{Failure, TriggerCounts};
 use self::file::SimFile;
-use super::host::{HostId, Life};
+use super::host::{HostId, Incarnation};
 use super::lock::lock;
 use super::shared::Shared;
 
@@ -44,7 +44,7 @@ impl Shared {
     /// Performs one disk operation for a live process, and injects any fault that is due.
     pub(crate) fn operate<T>(
         &self,
-        life: &Life,
+        life: &Incarnation,
         what: fmt::Arguments<'_>,
         operation: impl FnOnce(&mut Device) -> io::Result<T>,
     ) -> io::Result<T> {
@@ -61,7 +61,7 @@ impl Shared {
         }
         device.power_fails_at = None;
         // The interrupted operation may or may not take effect.
-        if device.chance.one_in(2) {
+        if device.random.one_in(2) {
             drop(operation(device));
         }
         let losses = device.lose_power();
@@ -75,7 +75,7 @@ impl Shared {
 /// The disk of a host, as a process sees it.
 pub(crate) struct SimDisk {
     pub(crate) shared: Arc<Shared>,
-    pub(crate) life: Arc<Life>,
+    pub(crate) life: Arc<Incarnation>,
 }
 
 impl SimDisk {
@@ -156,7 +156,7 @@ impl Disk for SimDisk {
 
 struct SimLock {
     shared: Arc<Shared>,
-    life: Arc<Life>,
+    life: Arc<Incarnation>,
     path: PathBuf,
 }
 

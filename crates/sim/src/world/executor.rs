@@ -10,24 +10,24 @@ use std::task::{Context, Poll, Wake, Waker};
 
 use quorate_env::tasks::Task;
 
-use super::host::{HostId, Life};
+use super::host::{HostId, Incarnation};
 use super::lock::lock;
-use super::rng::Chance;
+use super::rng::Random;
 
 /// The woken tasks of each host. They are sorted, because the seed does not determine the wake
 /// order: tokio's `watch` wakes its receivers in random order.
 #[derive(Default)]
-pub(crate) struct Ready {
+pub(crate) struct ReadyQueues {
     hosts: BTreeMap<HostId, Vec<u64>>,
 }
 
-impl Ready {
+impl ReadyQueues {
     /// Takes one of the ready tasks of hosts that are not paused. The seed chooses it, because the
     /// real runtime does not guarantee an order either.
-    fn pick(&mut self, runs: impl Fn(HostId) -> bool, chance: &mut Chance) -> Option<u64> {
+    fn pick(&mut self, runs: impl Fn(HostId) -> bool, random: &mut Random) -> Option<u64> {
         let running = || self.hosts.iter().filter(|(host, _)| runs(**host));
         let count: usize = running().map(|(_, tasks)| tasks.len()).sum();
-        let mut index = if count > 1 { chance.index(count) } else { 0 };
+        let mut index = if count > 1 { random.index(count) } else { 0 };
         let mut host = None;
         for (id, tasks) in running() {
             if index < tasks.len() {
@@ -52,7 +52,7 @@ impl Ready {
 }
 
 struct TaskWaker {
-    ready: Arc<Mutex<Ready>>,
+    ready: Arc<Mutex<ReadyQueues>>,
     host: HostId,
     task: u64,
     queued: AtomicBool,
@@ -70,8 +70,8 @@ impl Wake for TaskWaker {
     }
 }
 
-struct Slot {
-    life: Arc<Life>,
+struct TaskSlot {
+    life: Arc<Incarnation>,
     /// Whether this is the main task, whose end terminates the process.
     main: bool,
     task: Task,
@@ -80,29 +80,29 @@ struct Slot {
 }
 
 /// The result of a poll.
-pub(crate) enum Polled {
+pub(crate) enum PollResult {
     /// The task is pending.
     Waits,
     /// The task has ended.
-    Done { life: Arc<Life>, main: bool },
+    Done { life: Arc<Incarnation>, main: bool },
     /// The task has panicked.
-    Panicked { life: Arc<Life>, message: String },
+    Panicked { life: Arc<Incarnation>, message: String },
 }
 
 /// The tasks of all hosts.
 pub(crate) struct Executor {
-    ready: Arc<Mutex<Ready>>,
-    chance: Chance,
+    ready: Arc<Mutex<ReadyQueues>>,
+    random: Random,
     next: u64,
-    slots: BTreeMap<u64, Slot>,
+    slots: BTreeMap<u64, TaskSlot>,
 }
 
 impl Executor {
-    pub(crate) fn new(seed: u64, ready: Arc<Mutex<Ready>>) -> Self {
-        Self { ready, chance: Chance::new(seed, "executor"), next: 0, slots: BTreeMap::new() }
+    pub(crate) fn new(seed: u64, ready: Arc<Mutex<ReadyQueues>>) -> Self {
+        Self { ready, random: Random::new(seed, "executor"), next: 0, slots: BTreeMap::new() }
     }
 
-    pub(crate) fn add(&mut self, life: Arc<Life>, task: Task, main: bool) {
+    pub(crate) fn add(&mut self, life: Arc<Incarnation>, task: Task, main: bool) {
         self.next += 1;
         let mark = Arc::new(TaskWaker {
             ready: Arc::clone(&self.ready),
@@ -112,13 +112,13 @@ impl Executor {
         });
         mark.wake_by_ref();
         let waker = Waker::from(Arc::clone(&mark));
-        self.slots.insert(self.next, Slot { life, main, task, mark, waker });
+        self.slots.insert(self.next, TaskSlot { life, main, task, mark, waker });
     }
 
     /// A ready task of a host for which `runs` is true.
     pub(crate) fn pick(&mut self, runs: impl Fn(HostId) -> bool) -> Option<(u64, HostId)> {
         loop {
-            let task = lock(&self.ready).pick(&runs, &mut self.chance)?;
+            let task = lock(&self.ready).pick(&runs, &mut self.random)?;
             // A waker may live longer than its task.
             if let Some(slot) = self.slots.get(&task) {
                 return Some((task, slot.life.host));
@@ -126,19 +126,19 @@ impl Executor {
         }
     }
 
-    pub(crate) fn poll(&mut self, task: u64) -> Polled {
-        let Some(slot) = self.slots.get_mut(&task) else { return Polled::Waits };
+    pub(crate) fn poll(&mut self, task: u64) -> PollResult {
+        let Some(slot) = self.slots.get_mut(&task) else { return PollResult::Waits };
         slot.mark.queued.store(false, Ordering::Relaxed);
         let mut cx = Context::from_waker(&slot.waker);
         let polled = catch_unwind(AssertUnwindSafe(|| slot.task.as_mut().poll(&mut cx)));
         let (life, main) = (Arc::clone(&slot.life), slot.main);
         match polled {
-            Ok(Poll::Pending) => Polled::Waits,
+            Ok(Poll::Pending) => PollResult::Waits,
             Ok(Poll::Ready(())) => {
                 drop(self.slots.remove(&task));
-                Polled::Done { life, main }
+                PollResult::Done { life, main }
             }
-            Err(payload) => Polled::Panicked { life, message: panic_message(&*payload) },
+            Err(payload) => PollResult::Panicked { life, message: panic_message(&*payload) },
         }
     }
 
@@ -165,9 +165,9 @@ mod tests {
     #[test]
     fn task_order_does_not_depend_on_wake_order() {
         let run = |woken: [u64; 5]| {
-            let (mut ready, mut chance) = (Ready::default(), Chance::new(7, "executor"));
+            let (mut ready, mut random) = (ReadyQueues::default(), Random::new(7, "executor"));
             woken.into_iter().for_each(|task| ready.add(HostId(1), task));
-            woken.map(|_| ready.pick(|_| true, &mut chance).unwrap())
+            woken.map(|_| ready.pick(|_| true, &mut random).unwrap())
         };
         assert_eq!(run([1, 2, 3, 4, 5]), run([4, 1, 5, 3, 2]));
     }

@@ -17,7 +17,7 @@ impl fmt::Display for HostId {
 
 /// How a process ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Kill {
+pub enum KillMode {
     /// As with `kill -9`: the kernel keeps the written data, and peers see their connections reset.
     Process,
     /// The power fails: the seed decides which unsynced data survives, and peers are not notified.
@@ -37,7 +37,7 @@ pub enum Pause {
 
 /// Why a process ended without being killed.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Ending {
+pub enum ExitReason {
     /// Its main task returned.
     Exited,
     /// A task or a job on a worker thread panicked.
@@ -49,7 +49,7 @@ pub enum Ending {
 /// One execution of a process. Each handle in its environment refers to this value, and stops
 /// working when the process ends.
 #[derive(Debug)]
-pub(crate) struct Life {
+pub(crate) struct Incarnation {
     pub(crate) host: HostId,
     pub(crate) incarnation: u64,
     dead: AtomicBool,
@@ -57,7 +57,7 @@ pub(crate) struct Life {
     pub(crate) is_blocked: AtomicBool,
 }
 
-impl Life {
+impl Incarnation {
     pub(crate) fn new(host: HostId, incarnation: u64) -> Self {
         Self { host, incarnation, dead: AtomicBool::new(false), is_blocked: AtomicBool::new(false) }
     }

@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex};
 
 use quorate_env::tasks::Job;
 
-use super::host::Life;
+use super::host::Incarnation;
 use super::lock::lock;
 
 /// The job queue of one worker thread. It outlives the thread's handle until all jobs have run or
@@ -14,7 +14,7 @@ pub(crate) struct LaneQueue {
     pub(crate) name: String,
     /// The coverage branch under which the thread's jobs are counted.
     pub(crate) branch: String,
-    pub(crate) life: Arc<Life>,
+    pub(crate) life: Arc<Incarnation>,
     pub(super) waiting: Mutex<JobQueue>,
 }
 

@@ -13,11 +13,11 @@ use tracing::{Event, Level, Metadata, Subscriber};
 use super::host::HostId;
 use super::lock::lock;
 use super::shared::Shared;
-use super::trace::Recording;
+use super::trace::TraceMode;
 
 struct Logs {
     shared: Arc<Shared>,
-    recording: Recording,
+    recording: TraceMode,
     /// The fields of each span, such as its shard.
     spans: Mutex<Vec<String>>,
     entered: Mutex<Vec<Id>>,
@@ -83,16 +83,16 @@ impl Subscriber for Logs {
 
     fn max_level_hint(&self) -> Option<LevelFilter> {
         Some(match self.recording {
-            Recording::Text => LevelFilter::DEBUG,
+            TraceMode::Text => LevelFilter::DEBUG,
             // Messages are counted even if nobody reads them.
-            Recording::Story | Recording::Digest => LevelFilter::INFO,
+            TraceMode::Story | TraceMode::Digest => LevelFilter::INFO,
         })
     }
 
     fn enabled(&self, metadata: &Metadata<'_>) -> bool {
         match self.recording {
-            Recording::Text => *metadata.level() <= Level::DEBUG,
-            Recording::Story | Recording::Digest => *metadata.level() <= Level::INFO,
+            TraceMode::Text => *metadata.level() <= Level::DEBUG,
+            TraceMode::Story | TraceMode::Digest => *metadata.level() <= Level::INFO,
         }
     }
 

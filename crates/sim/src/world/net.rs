@@ -35,13 +35,13 @@ use quorate_env::{Listener, Net};
 
 use self::backlog::Backlog;
 use self::connecting::SimConnecting;
-pub use self::control::WireControl;
-use self::event::WireEvent;
-pub use self::labelled::{Label, Labelled};
+pub use self::control::NetControl;
+use self::event::NetEvent;
+pub use self::labelled::{Label, LabelledNet};
 use self::listener::SimListener;
 use self::turn::DeferredActions;
-use self::wire::Wire;
-use super::host::{HostId, Kill, Life};
+use self::wire::NetState;
+use super::host::{HostId, Incarnation, KillMode};
 use super::lock::lock;
 use super::shared::Shared;
 use super::timeline::Event;
@@ -49,7 +49,7 @@ use super::timeline::Event;
 impl Shared {
     /// Runs `work` with the network locked, and then performs the resulting actions without the
     /// lock.
-    fn turn<T>(&self, work: impl FnOnce(&mut Wire, &mut DeferredActions) -> T) -> T {
+    fn turn<T>(&self, work: impl FnOnce(&mut NetState, &mut DeferredActions) -> T) -> T {
         let mut turn = DeferredActions {
             now: self.now(),
             later: Vec::new(),
@@ -69,12 +69,12 @@ impl Shared {
         result
     }
 
-    pub(crate) fn wire_event(&self, event: WireEvent) {
+    pub(crate) fn wire_event(&self, event: NetEvent) {
         self.turn(|wire, turn| match event {
-            WireEvent::Syn(dial) => wire.syn(turn, dial),
-            WireEvent::Dialed(dial) => wire.dialed(turn, dial),
-            WireEvent::Deliver(connection, side) => wire.deliver(turn, connection, side),
-            WireEvent::Reset(connection, side) => wire.reset(turn, connection, side),
+            NetEvent::Syn(dial) => wire.syn(turn, dial),
+            NetEvent::Dialed(dial) => wire.dialed(turn, dial),
+            NetEvent::Deliver(connection, side) => wire.deliver(turn, connection, side),
+            NetEvent::Reset(connection, side) => wire.reset(turn, connection, side),
         });
     }
 
@@ -82,7 +82,7 @@ impl Shared {
         self.turn(|wire, turn| wire.host_up(turn, host));
     }
 
-    pub(crate) fn host_down(&self, host: HostId, how: Kill) {
+    pub(crate) fn host_down(&self, host: HostId, how: KillMode) {
         self.turn(|wire, turn| wire.host_down(turn, host, how));
     }
 }
@@ -90,7 +90,7 @@ impl Shared {
 /// The network, as a process sees it.
 pub(crate) struct SimNet {
     pub(crate) shared: Arc<Shared>,
-    pub(crate) life: Arc<Life>,
+    pub(crate) life: Arc<Incarnation>,
 }
 
 impl Net for SimNet {

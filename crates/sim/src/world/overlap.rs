@@ -3,15 +3,15 @@
 
 /// The values of the active faults, in the order in which they began.
 #[derive(Clone, Debug)]
-pub(crate) struct Overlap<T>(Vec<T>);
+pub(crate) struct ActiveFaults<T>(Vec<T>);
 
-impl<T> Default for Overlap<T> {
+impl<T> Default for ActiveFaults<T> {
     fn default() -> Self {
         Self(Vec::new())
     }
 }
 
-impl<T: Copy + PartialEq> Overlap<T> {
+impl<T: Copy + PartialEq> ActiveFaults<T> {
     pub(crate) fn begin(&mut self, measure: T) {
         self.0.push(measure);
     }
@@ -32,7 +32,7 @@ impl<T: Copy + PartialEq> Overlap<T> {
     }
 }
 
-impl Overlap<u32> {
+impl ActiveFaults<u32> {
     /// Returns the largest slowdown factor of the active faults, or 1 if there is none.
     pub(crate) fn factor(&self) -> u32 {
         self.iter().max().unwrap_or(1).max(1)

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use quorate_env::Rng;
 
-use super::host::Life;
+use super::host::Incarnation;
 use super::time::nanos;
 
 const GAMMA: u64 = 0x9E37_79B9_7F4A_7C15;
@@ -35,11 +35,11 @@ pub(crate) fn fold(mut state: u64, bytes: &[u8]) -> u64 {
 
 /// One stream of random numbers.
 #[derive(Clone, Debug)]
-pub struct Chance {
+pub struct Random {
     state: u64,
 }
 
-impl Chance {
+impl Random {
     /// The stream called `label` of `seed`.
     pub fn new(seed: u64, label: &str) -> Self {
         Self { state: mix(fold(mix(seed.wrapping_add(GAMMA)), label.as_bytes())) }
@@ -90,9 +90,9 @@ pub(crate) struct SimRng {
 impl SimRng {
     /// Each run of a process has its own stream, because a restarted process must not get the same
     /// ids again.
-    pub(crate) fn new(seed: u64, life: &Arc<Life>) -> Self {
+    pub(crate) fn new(seed: u64, life: &Arc<Incarnation>) -> Self {
         let label = format!("rng {} {}", life.host.0, life.incarnation);
-        Self { state: AtomicU64::new(Chance::new(seed, &label).state) }
+        Self { state: AtomicU64::new(Random::new(seed, &label).state) }
     }
 }
 
@@ -109,8 +109,8 @@ mod tests {
     #[test]
     fn streams_repeat_and_differ_by_label_and_seed() {
         let draw = |seed, label| {
-            let mut chance = Chance::new(seed, label);
-            (0..8).map(|_| chance.bits()).collect::<Vec<_>>()
+            let mut random = Random::new(seed, label);
+            (0..8).map(|_| random.bits()).collect::<Vec<_>>()
         };
         assert_eq!(draw(1, "a"), draw(1, "a"));
         assert_ne!(draw(1, "a"), draw(1, "b"));
@@ -119,12 +119,12 @@ mod tests {
 
     #[test]
     fn numbers_stay_in_their_range() {
-        let mut chance = Chance::new(7, "range");
+        let mut random = Random::new(7, "range");
         for _ in 0..1000 {
-            assert!((5..9).contains(&chance.within(5..9)));
-            assert!(chance.index(3) < 3);
+            assert!((5..9).contains(&random.within(5..9)));
+            assert!(random.index(3) < 3);
         }
-        assert_eq!(chance.below(0), 0);
-        assert!(!chance.one_in(0));
+        assert_eq!(random.below(0), 0);
+        assert!(!random.one_in(0));
     }
 }

@@ -14,29 +14,29 @@ use std::time::Duration;
 
 use super::clock::state::Clocks;
 use super::disk::state::Disks;
-use super::executor::Ready;
-use super::host::{Ending, HostId};
+use super::executor::ReadyQueues;
+use super::host::{ExitReason, HostId};
 use super::lock::lock;
-use super::net::wire::Wire;
-use super::rng::Chance;
+use super::net::wire::NetState;
+use super::rng::Random;
 use super::time::SimTime;
 use super::timeline::{Event, EventKey, Timeline};
-use super::trace::{Recording, Trace};
+use super::trace::{Trace, TraceMode};
 
 /// The simulation state that the executor shares with the processes' environments.
 pub(crate) struct Shared {
     pub(crate) seed: u64,
     now: AtomicU64,
-    pub(crate) wire: Mutex<Wire>,
+    pub(crate) wire: Mutex<NetState>,
     pub(crate) disks: Mutex<Disks>,
     pub(crate) clocks: Mutex<Clocks>,
-    pub(crate) lanes: Mutex<Chance>,
+    pub(crate) lanes: Mutex<Random>,
     /// The names of slow worker threads, each with the longest time that is added to its jobs.
     pub(crate) slow_lanes: Mutex<Vec<(&'static str, Duration)>>,
     /// The bytes written to each address that is being recorded.
     pub(crate) written: Mutex<BTreeMap<String, Vec<u8>>>,
     pub(crate) timeline: Mutex<Timeline>,
-    pub(crate) endings: Mutex<VecDeque<(HostId, Ending)>>,
+    pub(crate) endings: Mutex<VecDeque<(HostId, ExitReason)>>,
     /// The host whose code is running.
     pub(crate) current: Mutex<Option<HostId>>,
     pub(crate) trace: Mutex<Trace>,
@@ -46,18 +46,18 @@ pub(crate) struct Shared {
     pub(crate) awaited: Mutex<Vec<&'static str>>,
     /// The awaited fragments that were logged, with their hosts.
     pub(crate) heard: Mutex<Vec<(HostId, &'static str)>>,
-    pub(crate) ready: Arc<Mutex<Ready>>,
+    pub(crate) ready: Arc<Mutex<ReadyQueues>>,
 }
 
 impl Shared {
-    pub(crate) fn new(seed: u64, recording: Recording) -> Self {
+    pub(crate) fn new(seed: u64, recording: TraceMode) -> Self {
         Self {
             seed,
             now: AtomicU64::new(0),
-            wire: Mutex::new(Wire::new(seed)),
+            wire: Mutex::new(NetState::new(seed)),
             disks: Mutex::new(Disks::new(seed)),
             clocks: Mutex::new(Clocks::new(seed)),
-            lanes: Mutex::new(Chance::new(seed, "lanes")),
+            lanes: Mutex::new(Random::new(seed, "lanes")),
             slow_lanes: Mutex::default(),
             written: Mutex::default(),
             timeline: Mutex::default(),

@@ -11,14 +11,14 @@ use std::time::Duration;
 use quorate_env::tasks::{Job, Task};
 use quorate_env::{Lane, Tasks};
 
-use super::host::Life;
+use super::host::Incarnation;
 use super::lane_queue::LaneQueue;
 use super::lock::lock;
 use super::shared::Shared;
 use super::timeline::Event;
 
 thread_local! {
-    static SPAWNED: RefCell<Vec<Spawned>> = const { RefCell::new(Vec::new()) };
+    static SPAWNED: RefCell<Vec<SpawnedTask>> = const { RefCell::new(Vec::new()) };
 }
 
 /// The maximum duration of a job on a slow disk. Jobs that start during the faults have therefore
@@ -28,14 +28,14 @@ pub(crate) const JOB_TIME_MAX: Duration = Duration::from_secs(5);
 pub(crate) const HANGS: u32 = u32::MAX;
 
 /// A new task that the executor does not have yet.
-pub(crate) struct Spawned {
+pub(crate) struct SpawnedTask {
     pub(crate) world: Arc<Shared>,
-    pub(crate) life: Arc<Life>,
+    pub(crate) life: Arc<Incarnation>,
     pub(crate) task: Task,
 }
 
 /// The tasks that were started on this thread for `world`.
-pub(crate) fn take_spawned(world: &Arc<Shared>) -> Vec<Spawned> {
+pub(crate) fn take_spawned(world: &Arc<Shared>) -> Vec<SpawnedTask> {
     SPAWNED.with_borrow_mut(|spawned| {
         if spawned.is_empty() {
             return Vec::new();
@@ -47,7 +47,7 @@ pub(crate) fn take_spawned(world: &Arc<Shared>) -> Vec<Spawned> {
 /// Spawns the tasks and worker threads of one process.
 pub(crate) struct SimTasks {
     pub(crate) shared: Arc<Shared>,
-    pub(crate) life: Arc<Life>,
+    pub(crate) life: Arc<Incarnation>,
 }
 
 impl Tasks for SimTasks {
@@ -56,7 +56,7 @@ impl Tasks for SimTasks {
             return;
         }
         let (world, life) = (Arc::clone(&self.shared), Arc::clone(&self.life));
-        SPAWNED.with_borrow_mut(|spawned| spawned.push(Spawned { world, life, task }));
+        SPAWNED.with_borrow_mut(|spawned| spawned.push(SpawnedTask { world, life, task }));
     }
 
     fn lane(&self, name: &str) -> Box<dyn Lane> {
@@ -110,9 +110,9 @@ impl Shared {
     pub(crate) fn schedule_job(&self, lane: &Arc<LaneQueue>) {
         let slowness = lock(&self.disks).slowness(lane.life.host);
         let delay = {
-            let mut chance = lock(&self.lanes);
+            let mut random = lock(&self.lanes);
             // Mostly fast, but sometimes as slow as on a busy device.
-            if chance.one_in(50) { chance.within(2_000..20_000) } else { chance.within(30..600) }
+            if random.one_in(50) { random.within(2_000..20_000) } else { random.within(30..600) }
         };
         let limit = if slowness == HANGS { Duration::MAX } else { JOB_TIME_MAX };
         let delay = (Duration::from_micros(delay) * slowness).min(limit);

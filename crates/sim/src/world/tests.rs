@@ -12,7 +12,7 @@ use super::*;
 type Journal = Rc<RefCell<Vec<String>>>;
 
 fn world(seed: u64) -> (World, HostId) {
-    let mut world = World::new(seed, Recording::Text);
+    let mut world = World::new(seed, TraceMode::Text);
     let host = world.add_host("n1");
     (world, host)
 }
@@ -47,7 +47,7 @@ fn race(seed: u64) -> (Vec<String>, u64, String) {
         })
     });
     assert!(!world.run_until(SimTime::from_ms(1000)));
-    assert_eq!(world.take_ending(), Some((host, Ending::Exited)));
+    assert_eq!(world.take_ending(), Some((host, ExitReason::Exited)));
     let seen = journal.borrow().clone();
     (seen, world.digest(), world.trace_text())
 }
@@ -105,7 +105,7 @@ fn killed_process_does_nothing_more() {
     let (mut world, host) = world(4);
     let ticks = ticker(&mut world, host);
     world.run_for(ms(105));
-    world.kill(host, Kill::Process);
+    world.kill(host, KillMode::Process);
     let before = ticks.borrow().len();
     assert!((9..=10).contains(&before));
     world.run_for(ms(100));
@@ -223,7 +223,7 @@ fn panic_ends_the_process_and_is_reported() {
         })
     });
     assert!(!world.run_for(ms(20)));
-    assert_eq!(world.take_ending(), Some((host, Ending::Panicked("on purpose".to_owned()))));
+    assert_eq!(world.take_ending(), Some((host, ExitReason::Panicked("on purpose".to_owned()))));
     assert!(!world.is_up(host));
 }
 
@@ -238,7 +238,7 @@ fn logs_of_the_real_code_are_in_the_text_but_not_in_the_digest() {
         drop(guard);
         (world.digest(), world.trace_text())
     };
-    let ((digest, text), (same, nothing)) = (run(Recording::Text), run(Recording::Digest));
+    let ((digest, text), (same, nothing)) = (run(TraceMode::Text), run(TraceMode::Digest));
     assert_eq!(digest, same);
     assert!(text.contains("h1 log INFO quorate_sim::world::tests: elected term=3"), "{text}");
     assert_eq!(nothing, "");
@@ -257,5 +257,5 @@ fn process_that_never_waits_is_ended() {
     assert!(!world.run_for(Duration::from_secs(60)));
     let (ended, ending) = world.take_ending().unwrap();
     assert_eq!(ended, host);
-    assert!(matches!(ending, Ending::Panicked(message) if message.contains("never waits")));
+    assert!(matches!(ending, ExitReason::Panicked(message) if message.contains("never waits")));
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use super::host::HostId;
 use super::lane_queue::LaneQueue;
-use super::net::event::WireEvent;
+use super::net::event::NetEvent;
 use super::time::SimTime;
 
 /// A scheduled event of the simulation.
@@ -17,7 +17,7 @@ pub(crate) enum Event {
     /// The host's pause has ended, unless a later one has begun.
     Resume(HostId),
     /// A network event is due.
-    Wire(WireEvent),
+    Wire(NetEvent),
 }
 
 /// The position of an event in the timeline. The sequence number keeps simultaneous events in

@@ -13,7 +13,7 @@ use super::time::SimTime;
 
 /// How much of the text is kept.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Recording {
+pub enum TraceMode {
     /// Only the digest.
     #[default]
     Digest,
@@ -26,7 +26,7 @@ pub enum Recording {
 /// The digest and, if recorded, the text of the events so far.
 #[derive(Debug)]
 pub(crate) struct Trace {
-    recording: Recording,
+    recording: TraceMode,
     digest: u64,
     lines: u64,
     line: String,
@@ -34,14 +34,14 @@ pub(crate) struct Trace {
 }
 
 impl Trace {
-    pub(crate) fn new(seed: u64, recording: Recording) -> Self {
+    pub(crate) fn new(seed: u64, recording: TraceMode) -> Self {
         Self { recording, digest: seed, lines: 0, line: String::new(), text: String::new() }
     }
 
     /// Adds a line that is left out of a short trace.
     pub(crate) fn detail(&mut self, at: SimTime, host: Option<HostId>, what: fmt::Arguments<'_>) {
         self.fold_in(at, host, what);
-        if self.recording == Recording::Text {
+        if self.recording == TraceMode::Text {
             self.text.push_str(&self.line);
         }
     }
@@ -49,7 +49,7 @@ impl Trace {
     /// Adds a line.
     pub(crate) fn event(&mut self, at: SimTime, host: Option<HostId>, what: fmt::Arguments<'_>) {
         self.fold_in(at, host, what);
-        if self.recording != Recording::Digest {
+        if self.recording != TraceMode::Digest {
             self.text.push_str(&self.line);
         }
     }
@@ -72,14 +72,14 @@ impl Trace {
 
     /// Adds a log message of the real code, which is not part of the digest.
     pub(crate) fn log(&mut self, at: SimTime, host: Option<HostId>, what: &str) {
-        if self.recording != Recording::Digest {
+        if self.recording != TraceMode::Digest {
             let who = host.map_or_else(|| "--".to_owned(), |host| host.to_string());
             let written = writeln!(self.text, "{at} {who} log {what}");
             debug_assert!(written.is_ok(), "a String takes all");
         }
     }
 
-    pub(crate) fn recording(&self) -> Recording {
+    pub(crate) fn recording(&self) -> TraceMode {
         self.recording
     }
 

@@ -3,7 +3,7 @@
 use quorate_node::{Config, JoinMode};
 use quorate_sim::cluster::NodeSpec;
 use quorate_sim::resp::Frame;
-use quorate_sim::world::Kill;
+use quorate_sim::world::KillMode;
 
 use crate::healing::order;
 use crate::sim::{Sim, ok};
@@ -24,7 +24,7 @@ fn sim(seeds: &'static [&'static str]) -> Sim {
 }
 
 fn restart_all(sim: &mut Sim) {
-    (1..=3).for_each(|number| sim.stop(number, Kill::Process));
+    (1..=3).for_each(|number| sim.stop(number, KillMode::Process));
     (1..=3).for_each(|number| sim.start(number));
 }
 
@@ -75,8 +75,8 @@ fn a_moved_member_reaches_a_moved_leader_through_a_third_member() {
         };
         let mut sim = Sim::with(1, 3, |_| (), adjust, |_| ());
         assert_eq!(sim.ask(1, &["SET", "k", "v"]).0, ok());
-        sim.stop(1, Kill::Process);
-        sim.stop(2, Kill::Process);
+        sim.stop(1, KillMode::Process);
+        sim.stop(2, KillMode::Process);
         sim.start(2);
         let has_moved = |sim: &Sim, name: &str| {
             let addr = format!("{name}:7101");

@@ -8,14 +8,14 @@ use std::time::Duration;
 use quorate_api::{AdminReply, AdminRequest, Api, Status};
 use quorate_node::{Config, JoinMode};
 use quorate_sim::cluster::NodeSpec;
-use quorate_sim::world::{Kill, Pause};
+use quorate_sim::world::{KillMode, Pause};
 
 use crate::sim::{Sim, ok};
 
 /// The random numbers of one run, from its seed (Steele, Lea and Flood, SplitMix64, 2014).
-struct Chance(u64);
+struct SplitMix(u64);
 
-impl Chance {
+impl SplitMix {
     fn below(&mut self, limit: u64) -> u64 {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mixed = (self.0 ^ (self.0 >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
@@ -40,12 +40,12 @@ fn clusters(sim: &Sim) -> BTreeSet<String> {
 /// Starts the nodes at random times and injects all kinds of faults for a few seconds.
 fn run(seed: u64, nodes: u64) {
     let mut sim = expecting(seed, nodes);
-    let mut chance = Chance(seed);
+    let mut random = SplitMix(seed);
     let mut running = BTreeSet::new();
     let mut seen = BTreeSet::new();
     for _ in 0..40 {
-        let number = chance.below(nodes) + 1;
-        match chance.below(6) {
+        let number = random.below(nodes) + 1;
+        match random.below(6) {
             0 | 1 => {
                 if running.insert(number) {
                     sim.start(number);
@@ -53,19 +53,20 @@ fn run(seed: u64, nodes: u64) {
             }
             2 => {
                 if running.remove(&number) {
-                    let how = if chance.below(2) == 0 { Kill::Process } else { Kill::Power };
+                    let how =
+                        if random.below(2) == 0 { KillMode::Process } else { KillMode::Power };
                     sim.stop(number, how);
                 }
             }
             3 => {
-                let ahead = chance.below(12) + 1;
+                let ahead = random.below(12) + 1;
                 let host = sim.host(number);
                 if running.contains(&number) {
                     sim.world.disk(host).fail_power_after(ahead);
                 }
             }
             4 => {
-                let other = chance.below(nodes) + 1;
+                let other = random.below(nodes) + 1;
                 let (one, two) = (sim.host(number), sim.host(other));
                 if one != two {
                     sim.world.wire().cut(one, two);
@@ -73,7 +74,7 @@ fn run(seed: u64, nodes: u64) {
             }
             _ => sim.world.wire().heal_all(),
         }
-        sim.run_for(Duration::from_millis(chance.below(300)));
+        sim.run_for(Duration::from_millis(random.below(300)));
         seen.extend(clusters(&sim));
         assert!(seen.len() <= 1, "seed {seed}: two clusters: {seen:?}");
     }
@@ -81,7 +82,7 @@ fn run(seed: u64, nodes: u64) {
     for number in 1..=nodes {
         let host = sim.host(number);
         sim.world.disk(host).repair();
-        sim.stop(number, Kill::Process);
+        sim.stop(number, KillMode::Process);
         sim.start(number);
     }
     sim.until("one cluster of all", |sim| {
@@ -123,7 +124,7 @@ fn an_initial_member_that_loses_its_disk_before_its_address_is_in_the_log_rejoin
             sim.run_for(Duration::from_micros(200));
         }
         // Restart all nodes so that they forget what they learned from handshakes.
-        (1..=3).for_each(|number| sim.stop(number, Kill::Process));
+        (1..=3).for_each(|number| sim.stop(number, KillMode::Process));
         let host = sim.host(lost);
         sim.world.disk(host).wipe();
         (1..=3).for_each(|number| sim.start(number));

@@ -12,7 +12,7 @@ use quorate_env::{Env, Stream};
 use quorate_node::Config;
 use quorate_sim::cluster::NodeSpec;
 use quorate_sim::resp::{Frame, Reader, encode_request};
-use quorate_sim::world::Kill;
+use quorate_sim::world::KillMode;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use crate::growth_faults::{grow_under_faults, growable};
@@ -44,7 +44,7 @@ enum Fault {
 type Cache = Rc<RefCell<BTreeMap<String, i64>>>;
 
 #[derive(Clone, Default)]
-struct Book {
+struct Observations {
     /// The highest value of each counter that was acknowledged.
     acknowledged: Rc<RefCell<BTreeMap<String, i64>>>,
     /// The numbers of invalidation messages received for specific keys and for all keys.
@@ -54,7 +54,7 @@ struct Book {
     has_shards: bool,
 }
 
-impl Book {
+impl Observations {
     /// A key that may be in one transaction with `key`.
     fn beside(&self, key: &str, name: &str) -> String {
         if self.has_shards { format!("{{{key}}}{name}") } else { name.to_owned() }
@@ -71,7 +71,7 @@ struct Client {
     stream: Box<dyn Stream>,
     reader: Reader,
     cache: Cache,
-    book: Book,
+    book: Observations,
 }
 
 impl Client {
@@ -168,7 +168,7 @@ impl Client {
 }
 
 /// Runs a client forever. It reads after sending the `begin` commands, or writes if there are none.
-async fn run(env: Env, addr: String, begin: &[&[&str]], cache: Cache, book: Book) {
+async fn run(env: Env, addr: String, begin: &[&[&str]], cache: Cache, book: Observations) {
     loop {
         cache.borrow_mut().clear();
         env.clock.sleep(Duration::from_millis(50)).await;
@@ -188,18 +188,18 @@ async fn run(env: Env, addr: String, begin: &[&[&str]], cache: Cache, book: Book
     }
 }
 
-struct Scene {
+struct Fixture {
     sim: Sim,
-    book: Book,
+    book: Observations,
     caches: Vec<Cache>,
     /// For how long each outdated value has been in its cache.
     outdated: BTreeMap<(usize, String, i64), Duration>,
     longest: Duration,
 }
 
-impl Scene {
+impl Fixture {
     fn new(mut sim: Sim, has_shards: bool) -> Self {
-        let (book, mut caches) = (Book { has_shards, ..Book::default() }, vec![]);
+        let (book, mut caches) = (Observations { has_shards, ..Observations::default() }, vec![]);
         sim.look_at("filler");
         for addr in sim.cluster.addresses().to_vec() {
             for begin in CLIENTS.into_iter().chain([&[][..]]) {
@@ -277,14 +277,14 @@ impl Scene {
                 assert!(self.sim.status(follower).snapshots_installed > 0);
             }
             Fault::LeaderKilled => {
-                self.sim.stop(leader, Kill::Process);
+                self.sim.stop(leader, KillMode::Process);
                 self.watch_for(patience);
                 self.sim.start(leader);
                 self.watch_for(2 * patience);
             }
             Fault::Growth => {
                 let seed = self.sim.world.digest();
-                grow_under_faults(seed, self, |scene| &mut scene.sim, Self::watch_for);
+                grow_under_faults(seed, self, |host_set| &mut host_set.sim, Self::watch_for);
                 self.watch_for(2 * patience);
             }
             Fault::SmallTable => {
@@ -304,24 +304,28 @@ fn overstay(seed: u64, engine: EngineKind, shards: u16, fault: Fault) -> Option<
     let adjust = move |_: &NodeSpec, config: &mut Config| {
         (config.entries_kept, config.pace.tick) = (8, tick);
     };
-    let mut scene = match fault {
-        Fault::Growth => Scene::new(growable(seed, engine, shards, adjust), true),
-        _ => Scene::new(Sim::of_three(seed, engine, shards, adjust), shards > 0),
+    let mut host_set = match fault {
+        Fault::Growth => Fixture::new(growable(seed, engine, shards, adjust), true),
+        _ => Fixture::new(Sim::of_three(seed, engine, shards, adjust), shards > 0),
     };
-    scene.watch_for(Duration::from_secs(2));
-    let [some, all] = scene.book.told.get();
+    host_set.watch_for(Duration::from_secs(2));
+    let [some, all] = host_set.book.told.get();
     assert!(some > 100 && all == 0, "without faults: {some} keys, {all} times everything");
-    assert!(scene.longest < Duration::from_millis(500), "without faults: {:?}", scene.longest);
+    assert!(
+        host_set.longest < Duration::from_millis(500),
+        "without faults: {:?}",
+        host_set.longest
+    );
     let patience = 36 * tick;
-    scene.suffer(fault, patience);
+    host_set.suffer(fault, patience);
     // Writes keep invalidating values, so the number of cached values fluctuates.
     let has_refilled = (0..10).any(|_| {
-        scene.watch_for(Duration::from_millis(100));
-        scene.caches.iter().map(|cache| cache.borrow().len()).sum::<usize>() > 50
+        host_set.watch_for(Duration::from_millis(100));
+        host_set.caches.iter().map(|cache| cache.borrow().len()).sum::<usize>() > 50
     });
     assert!(has_refilled, "seed {seed}: the caches do not refill");
     // Allow for the node's check once per tick, and for a client's pause between reads.
-    scene.longest.checked_sub(patience + tick + Duration::from_millis(120))
+    host_set.longest.checked_sub(patience + tick + Duration::from_millis(120))
 }
 
 #[test]

@@ -6,7 +6,7 @@ use std::time::Duration;
 use quorate_engine::EngineKind;
 use quorate_node::Config;
 use quorate_sim::cluster::NodeSpec;
-use quorate_sim::world::Kill;
+use quorate_sim::world::KillMode;
 
 use crate::sim::{Sim, ok};
 
@@ -107,7 +107,7 @@ fn a_member_that_restarts_while_it_works_through_the_log_needs_no_second_snapsho
         sim.start(2);
         sim.run_for(Duration::from_millis(100));
         write_until(&mut sim, LINK / 2, 30, |sim| sim.status(2).snapshots_installed == 1);
-        sim.stop(2, Kill::Process);
+        sim.stop(2, KillMode::Process);
         (0..MIB / VALUE_BYTES).for_each(|_| write(&mut sim, "written"));
         sim.run_for(Duration::from_secs(5));
         sim.start(2);
@@ -202,7 +202,7 @@ fn every_node_reports_interrupted_snapshots_only_if_they_repeat() {
         sim.until("a snapshot is sent", |sim| sim.status(1).snapshots_sent == sent);
         sim.run_for(Duration::from_secs(2));
         assert_eq!(sim.status(1).not_catching_up, None);
-        sim.stop(2, Kill::Process);
+        sim.stop(2, KillMode::Process);
         sim.start(2);
     }
     sim.until("all say why", |sim| sim.statuses().len() == 2 && all_say(sim, "interrupted again"));
@@ -307,7 +307,7 @@ fn a_member_accepts_an_append_that_is_larger_than_a_log_segment() {
     );
     let leader = sim.leader().unwrap();
     let away = leader % 3 + 1;
-    sim.stop(away, Kill::Process);
+    sim.stop(away, KillMode::Process);
     let value = "v".repeat(20_000);
     for n in 0..20 {
         assert_eq!(sim.ask(leader, &["SET", &format!("k{n}"), &value]).0, ok());

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use quorate_sim::resp::Frame;
-use quorate_sim::world::{Kill, Pause};
+use quorate_sim::world::{KillMode, Pause};
 
 use crate::sim::{Sim, ok};
 
@@ -17,7 +17,7 @@ fn nobody_leads_before_a_majority_of_wall_clocks_agrees() {
     for seed in 0..4 {
         let mut sim = Sim::new(seed, 3);
         assert_eq!(sim.ask(2, &["SET", "k", "v", "EX", "3600"]).0, ok());
-        (1..=3).for_each(|number| sim.stop(number, Kill::Process));
+        (1..=3).for_each(|number| sim.stop(number, KillMode::Process));
         sim.world.jump_clock(sim.host(1), TWO_HOURS_MS);
         sim.start(1);
         sim.start(2);
@@ -43,7 +43,7 @@ fn a_node_detects_a_jump_of_its_own_clock_immediately() {
         // Members exchange clock readings once per second.
         sim.run_for(Duration::from_secs(2));
         sim.world.jump_clock(sim.host(jumped), TWO_HOURS_MS);
-        sim.stop(leader, Kill::Power);
+        sim.stop(leader, KillMode::Power);
         sim.until("a leader", |sim| sim.leader().is_some());
         assert_eq!(sim.leader(), Some(jumped % 3 + 1), "seed {seed}");
     }

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use quorate_node::Config;
 use quorate_sim::cluster::NodeSpec;
 use quorate_sim::resp::Frame;
-use quorate_sim::world::{DiskControl, Kill};
+use quorate_sim::world::{DiskControl, KillMode};
 
 use crate::sim::{LONG, Sim, ok};
 
@@ -36,14 +36,14 @@ fn is_replaced_by_another(harm: impl Fn(DiskControl<'_>, &Path)) {
     let mut sim = Sim::with(1, 3, |_| (), adjust, |_| ());
     let first = sim.leader().unwrap();
     let (second, behind) = (first % 3 + 1, (first + 1) % 3 + 1);
-    sim.stop(behind, Kill::Process);
+    sim.stop(behind, KillMode::Process);
     let value = "v".repeat(10_000);
     for _ in 0..40 {
         assert_eq!(sim.ask(first, &["SET", "k", &value]).0, ok());
     }
     // After a restart, old entries are only on the disk.
     for number in [first, second] {
-        sim.stop(number, Kill::Process);
+        sim.stop(number, KillMode::Process);
     }
     for number in [first, second] {
         sim.start(number);
@@ -86,8 +86,8 @@ fn a_member_whose_recovery_write_is_misdirected_does_not_vote_without_its_entrie
             sim.cut_both_ways(other, number);
         }
         assert_eq!(sim.ask(leader, &["SET", "k", "new"]).0, ok());
-        sim.stop(leader, Kill::Power);
-        sim.stop(strays, Kill::Power);
+        sim.stop(leader, KillMode::Power);
+        sim.stop(strays, KillMode::Power);
         let log = Path::new("/data/log");
         sim.world.disk(sim.host(strays)).stray_writes(2, log, &[log]);
         sim.world.wire().heal_all();

@@ -14,9 +14,9 @@ use quorate_engine::EngineKind;
 use quorate_env::Env;
 use quorate_env::tasks::Task;
 use quorate_sim::check::Violation;
-use quorate_sim::check::queue::{Pushed, Queues, check};
+use quorate_sim::check::queue::{PushOutcome, Queues, check};
 use quorate_sim::resp::Frame;
-use quorate_sim::world::{HostId, Kill, Now, Pause, SimTime};
+use quorate_sim::world::{HostId, KillMode, Pause, SimTime, TrueClock};
 use tokio::io::AsyncWriteExt as _;
 
 use crate::growth_faults::{grow_under_faults, growable};
@@ -47,7 +47,7 @@ enum Fault {
 struct Run {
     fault: Fault,
     keys: [&'static str; 2],
-    now: Now,
+    now: TrueClock,
     queues: RefCell<Queues>,
     /// When each worker sent its latest pop, by node and worker. A worker that has stopped is
     /// absent.
@@ -61,15 +61,15 @@ async fn produce(env: Env, addr: String, node: u64, run: Rc<Run>) {
         let element = format!("{node}.{number}");
         let queue = run.keys[usize::from(env.rng.below(2) == 1)];
         run.queues.borrow_mut().sent_at.insert(element.clone(), run.now.get());
-        run.queues.borrow_mut().pushed.insert(element.clone(), Pushed::Unknown);
+        run.queues.borrow_mut().pushed.insert(element.clone(), PushOutcome::Unknown);
         let pushed = match connection.ask(&["RPUSH", queue, &element]).await {
-            Some(Frame::Int(_)) => Pushed::Done,
-            Some(frame) if is_not_applied(&frame) => Pushed::Refused,
-            Some(Frame::Error(_)) => Pushed::Unknown,
+            Some(Frame::Int(_)) => PushOutcome::Done,
+            Some(frame) if is_not_applied(&frame) => PushOutcome::Refused,
+            Some(Frame::Error(_)) => PushOutcome::Unknown,
             Some(other) => panic!("{other:?}"),
             None => {
                 connection = Connection::open(&env, &addr).await;
-                Pushed::Unknown
+                PushOutcome::Unknown
             }
         };
         run.queues.borrow_mut().pushed.insert(element, pushed);
@@ -195,7 +195,7 @@ fn inject(sim: &mut Sim, run: &Run, hits_leader: bool) {
                 sim.world.pause(sim.host(victim), 2 * SECOND, Pause::Process);
                 sim.run_for(SECOND);
             }
-            sim.stop(victim, Kill::Process);
+            sim.stop(victim, KillMode::Process);
             sim.run_for(SECOND);
             sim.start(victim);
         }

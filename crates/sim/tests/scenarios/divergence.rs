@@ -7,11 +7,11 @@ use std::time::Duration;
 use quorate_engine::{EngineFactory, EngineKind};
 use quorate_node::Config;
 use quorate_sim::cluster::{NodeSpec, OPERATOR_PORT};
-use quorate_sim::engines::WaitingFactory;
+use quorate_sim::engines::SimEngineFactory;
 use quorate_sim::resp::Frame;
-use quorate_sim::world::Kill;
+use quorate_sim::world::KillMode;
 
-use crate::rotting::{Rot, Rotting};
+use crate::rotting::{CorruptNode, CorruptingFactory};
 use crate::sim::{Sim, is_not_applied, ok};
 
 /// A snapshot threshold so low that a restart loads the engine's state.
@@ -19,24 +19,24 @@ const STATES: u64 = 2_000;
 /// A snapshot threshold so high that a restart finds only the log, and replays it.
 const LOGS: u64 = 1 << 30;
 
-fn sim(nodes: u64, kind: EngineKind, snapshot_log_bytes: u64) -> (Sim, Rot) {
-    let rot = Rot::default();
+fn sim(nodes: u64, kind: EngineKind, snapshot_log_bytes: u64) -> (Sim, CorruptNode) {
+    let rot = CorruptNode::default();
     let seen = rot.clone();
     let adjust = move |spec: &NodeSpec, config: &mut Config| {
         config.scrub_every = Duration::from_secs(3_600);
         config.entries_kept = 10_000;
         config.snapshot_log_bytes = snapshot_log_bytes;
         if kind == EngineKind::Disk {
-            config.cellar = Arc::new(WaitingFactory::new(Arc::clone(&spec.env.disk)));
+            config.cellar = Arc::new(SimEngineFactory::new(Arc::clone(&spec.env.disk)));
         }
         let factory: Arc<dyn EngineFactory> = Arc::clone(&config.cellar);
-        config.cellar = Arc::new(Rotting::new(&factory, spec.number, &seen));
+        config.cellar = Arc::new(CorruptingFactory::new(&factory, spec.number, &seen));
     };
     (Sim::with(1, nodes, |_| (), adjust, |_| ()), rot)
 }
 
 /// Makes the state of `victim` diverge, while the state of `other` stays correct.
-fn diverge(sim: &mut Sim, rot: &Rot, victim: u64, other: u64) {
+fn diverge(sim: &mut Sim, rot: &CorruptNode, victim: u64, other: u64) {
     assert_eq!(sim.ask(other, &["SET", "precious", "4"]).0, ok());
     let caught_up = |sim: &Sim| sim.status(victim).applied == sim.status(other).applied;
     sim.until("both have the key", caught_up);
@@ -130,7 +130,7 @@ fn two_diverged_members_neither_serve_nor_discard_state_until_one_is_removed() {
 fn divergence_is_resolved_only_after_the_third_member_returns() {
     let (mut sim, rot) = sim(3, EngineKind::Disk, LOGS);
     let (victim, right, away) = (1, 2, 3);
-    sim.stop(away, Kill::Process);
+    sim.stop(away, KillMode::Process);
     sim.until("somebody leads", |sim| sim.leader().is_some());
     diverge(&mut sim, &rot, victim, right);
     sim.until("neither can know that it is right", |sim| !is_up(sim, victim) && !is_up(sim, right));

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use quorate_sim::resp::Frame;
-use quorate_sim::world::Kill;
+use quorate_sim::world::KillMode;
 
 use crate::long::ENGINES;
 use crate::memory::{LIMIT, is_oom, limited, send};
@@ -98,7 +98,7 @@ fn keys_that_only_a_follower_reads_stay_also_through_an_election() {
         choose(&mut sim, "allkeys-lru");
         write(&mut sim, 1, "hot", HOT);
         flood(&mut sim, [1, 3], 0..20);
-        sim.stop(1, Kill::Process);
+        sim.stop(1, KillMode::Process);
         sim.until("another leads", |sim| sim.leader().is_some());
         let leader = sim.leader().unwrap();
         flood(&mut sim, [leader, 5 - leader], 20..40);

@@ -8,7 +8,7 @@ use std::time::Duration;
 use quorate_api::{Status, Topology};
 use quorate_env::tasks::Task;
 use quorate_sim::resp::Frame;
-use quorate_sim::world::Kill;
+use quorate_sim::world::KillMode;
 
 use crate::queues::Connection;
 use crate::sim::{Sim, is_not_applied, ok};
@@ -149,7 +149,7 @@ fn a_leader_that_is_cut_off_keeps_a_client_for_which_its_last_entry_pops() {
 #[test]
 fn a_node_that_has_had_no_leader_since_its_start_keeps_its_clients() {
     let mut sim = Sim::new(6, 3);
-    (1..=3).for_each(|number| sim.stop(number, Kill::Process));
+    (1..=3).for_each(|number| sim.stop(number, KillMode::Process));
     sim.start(1);
     sim.run_for(LET_GO);
     let writer = Client::of(&mut sim, 1, &[&["SET", "k", "v"]]);
@@ -164,7 +164,7 @@ fn each_node_tells_its_subscribers_once_of_a_new_leader_and_closes_no_connection
     let old = sim.leader().unwrap();
     let listeners = [old % 3 + 1, (old + 1) % 3 + 1]
         .map(|number| Client::of(&mut sim, number, &[&["SUBSCRIBE", "+switch-master"]]));
-    sim.stop(old, Kill::Process);
+    sim.stop(old, KillMode::Process);
     sim.run_for(2 * LET_GO);
     let new = sim.leader().unwrap();
     let told = format!("quorate {} {}", addr(&sim, old), addr(&sim, new)).replace(':', " ");
@@ -245,7 +245,7 @@ fn a_restarted_member_is_not_offered_and_answers_no_stale_read_before_it_has_the
     write_much(&mut sim, leader);
     assert_eq!(sim.ask(away, &["SET", "session", "valid"]).0, ok());
     write_much(&mut sim, leader);
-    sim.stop(away, Kill::Process);
+    sim.stop(away, KillMode::Process);
     write_much(&mut sim, leader);
     comes_without_the_data(&mut sim, leader, away);
 }

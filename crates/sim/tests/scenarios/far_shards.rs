@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use quorate_api::shards::{ShardId, Slots, Split};
 use quorate_sim::resp::Frame;
-use quorate_sim::world::Kill;
+use quorate_sim::world::KillMode;
 
 use crate::healing::{in_zones, join, members};
 use crate::sim::{Sim, ok};
@@ -125,7 +125,7 @@ fn nothing_is_popped_for_the_client_of_a_machine_that_has_died_silently() {
     assert!(matches!(&sim.answers(served)[0].0, Frame::Array(parts) if parts.len() == 2));
     sim.begin(4, &[&["BLPOP", KEY, "0"]]);
     sim.run_for(SECOND);
-    sim.stop(4, Kill::Power);
+    sim.stop(4, KillMode::Power);
     assert_eq!(sim.ask(1, &["RPUSH", KEY, "second"]).0, Frame::Int(1));
     sim.run_for(SECOND);
     assert_eq!(sim.ask(1, &["LLEN", KEY]).0, Frame::Int(1));
@@ -136,7 +136,7 @@ fn a_write_succeeds_although_the_other_end_of_an_idle_link_has_died_silently() {
     let mut sim = with_a_far_shard();
     let victim = far_end(&mut sim);
     sim.run_for(2 * SECOND);
-    sim.stop(victim, Kill::Power);
+    sim.stop(victim, KillMode::Power);
     sim.run_for(3 * SECOND);
     assert_eq!(sim.ask(4, &["INCR", KEY]).0, Frame::Int(1));
 }

@@ -7,7 +7,7 @@ use quorate_engine::EngineKind;
 use quorate_node::Config;
 use quorate_sim::cluster::NodeSpec;
 use quorate_sim::resp::Frame;
-use quorate_sim::world::Kill;
+use quorate_sim::world::KillMode;
 
 use crate::sim::{LONG, Sim, is_not_applied, ok};
 
@@ -108,7 +108,7 @@ fn a_follower_that_restarts_with_a_full_disk_forwards_reads() {
         for _ in 0..30 {
             assert_eq!(sim.ask(leader, &["SET", "large", &value]).0, ok());
         }
-        sim.stop(follower, Kill::Process);
+        sim.stop(follower, KillMode::Process);
         sim.world.disk(sim.host(follower)).fill(0);
         sim.start(follower);
         sim.until("it knows the leader", |sim| {
@@ -134,7 +134,7 @@ fn commands_fail_promptly_if_one_voter_is_down_and_another_is_full() {
     for seed in 1..4 {
         let (mut sim, leader, full) = with_member_without_space(seed);
         let healthy = 6 - leader - full;
-        sim.stop(leader, Kill::Process);
+        sim.stop(leader, KillMode::Process);
         sim.until("the healthy voter is elected", |sim| sim.leader() == Some(healthy));
         sim.run_for(Duration::from_secs(5));
         for command in [&["GET", "last"][..], &["DEL", "last"]] {
@@ -161,7 +161,7 @@ fn a_follower_with_a_full_disk_renews_leases_across_a_leader_change() {
         for round in 0..10 {
             if round == 5 {
                 // The old leader returns at once, because a commit needs its disk.
-                sim.stop(leader, Kill::Process);
+                sim.stop(leader, KillMode::Process);
                 sim.start(leader);
             }
             let (renewed, _) = sim.ask(full, &["VKV.LEASE", "KEEPALIVE", "7"]);
@@ -176,7 +176,7 @@ fn a_leader_rejects_writes_at_once_if_one_follower_is_down_and_the_other_is_full
     for seed in 1..4 {
         let (mut sim, leader, full) = with_member_without_space(seed);
         let healthy = 6 - leader - full;
-        sim.stop(healthy, Kill::Process);
+        sim.stop(healthy, KillMode::Process);
         let first = sim.begin(leader, &[&["SET", "first", "v"]]);
         sim.run_for(Duration::from_secs(2));
         let (answer, took) = sim.ask(leader, &["SET", "second", "v"]);
@@ -294,7 +294,7 @@ fn with_member_without_space(seed: u64) -> (Sim, u64, u64) {
     );
     let leader = sim.leader().unwrap();
     let away = leader % 3 + 1;
-    sim.stop(away, Kill::Process);
+    sim.stop(away, KillMode::Process);
     let have = sim.status(leader).applied;
     let value = "v".repeat(4_000);
     while sim.status(leader).log_first <= have + 1 {

@@ -15,13 +15,13 @@ use quorate_env::tasks::Task;
 use quorate_node::Config;
 use quorate_node::shards::{Layout, NodeShardingRole};
 use quorate_sim::check::judge;
-use quorate_sim::client::{Clients, Trust, web, within, workload};
+use quorate_sim::client::{Clients, ReadLevel, web, within, workload};
 use quorate_sim::cluster::{NodeSpec, OPERATOR_PORT};
 use quorate_sim::history::Outcome;
-use quorate_sim::observe::Hashing;
+use quorate_sim::observe::HashFrequency;
 use quorate_sim::resp::{Frame, Reader, encode_request};
 use quorate_sim::shards::tags;
-use quorate_sim::world::Kill;
+use quorate_sim::world::KillMode;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 use crate::healing::{in_zones, join, members, order};
@@ -55,12 +55,12 @@ pub(crate) fn three(
 
 /// A connection that stays open.
 #[derive(Clone, Default)]
-struct Line {
+struct OpenConnection {
     unsent: Rc<RefCell<Vec<u8>>>,
     received: Rc<RefCell<Vec<u8>>>,
 }
 
-impl Line {
+impl OpenConnection {
     fn to(sim: &mut Sim, number: usize) -> Self {
         let (line, addr) = (Self::default(), sim.cluster.addresses()[number - 1].clone());
         let (Self { unsent, received }, host) = (line.clone(), sim.world.add_host("a client"));
@@ -133,18 +133,18 @@ impl Line {
 struct Load {
     random: Clients,
     tags: Vec<String>,
-    counting: Line,
+    counting: OpenConnection,
     rounds: usize,
-    subscriber: Line,
-    blocked: Vec<Line>,
+    subscriber: OpenConnection,
+    blocked: Vec<OpenConnection>,
 }
 
 impl Load {
     fn start(sim: &mut Sim) -> Self {
-        Line::after(sim, 1, &["CONFIG SET notify-keyspace-events K$"]);
-        let subscriber = Line::after(sim, 2, &["PSUBSCRIBE __keyspace@0__:*counted"]);
+        OpenConnection::after(sim, 1, &["CONFIG SET notify-keyspace-events K$"]);
+        let subscriber = OpenConnection::after(sim, 2, &["PSUBSCRIBE __keyspace@0__:*counted"]);
         let block = |(number, tag): (usize, &String)| {
-            let line = Line::to(sim, number % 3 + 1);
+            let line = OpenConnection::to(sim, number % 3 + 1);
             line.send(&format!("BLPOP {tag}jobs 0"));
             line
         };
@@ -155,9 +155,9 @@ impl Load {
         for number in 1..=4 {
             let (host, clients) = (sim.world.add_host("a random client"), random.clone());
             let session = if number == 4 { web::session } else { workload::session };
-            sim.world.start(host, move |env| session(clients, number, Trust::Quorum, env));
+            sim.world.start(host, move |env| session(clients, number, ReadLevel::Quorum, env));
         }
-        Self { random, tags, counting: Line::to(sim, 3), rounds: 0, subscriber, blocked }
+        Self { random, tags, counting: OpenConnection::to(sim, 3), rounds: 0, subscriber, blocked }
     }
 
     #[track_caller]
@@ -253,11 +253,11 @@ fn a_cluster_without_shards_grows_to_four_while_its_clients_stay() {
     let mut watcher = Consumer::of_all(sim, 3);
     let lease = sim.run(1, &LeaseGrant { ttl: 25, id: 0 }).id;
     sim.run(1, &Put { lease, ..Put::new("leased", "v") });
-    let (browser, keys) = (Line::to(sim, 2), ["k0", "k1", "k2", "k3"]);
+    let (browser, keys) = (OpenConnection::to(sim, 2), ["k0", "k1", "k2", "k3"]);
     let created = keys.map(|key| browser.create(sim, key));
     assert!(created[0][0].contains("201") && created[0].len() == 2, "{created:?}");
-    let [calm, disturbed] = ["WATCH k0", "WATCH k1"].map(|it| Line::after(sim, 1, &[it]));
-    let caching = Line::after(sim, 2, &["HELLO 3", "CLIENT TRACKING ON", "GET k1"]);
+    let [calm, disturbed] = ["WATCH k0", "WATCH k1"].map(|it| OpenConnection::after(sim, 1, &[it]));
+    let caching = OpenConnection::after(sim, 2, &["HELLO 3", "CLIENT TRACKING ON", "GET k1"]);
     let mut load = Load::start(sim);
 
     let follower = sim.leader().unwrap() % 3 + 1;
@@ -344,7 +344,7 @@ fn three_machines_become_six_with_one_more_shard_and_three_again() {
     for number in 4..=6 {
         assert_eq!(load.order(sim, 1, &format!("LEAVE n{number}")), ok());
         load.until(sim, "it ends", |sim| !sim.world.is_up(sim.host(number)));
-        sim.stop(number, Kill::Process);
+        sim.stop(number, KillMode::Process);
     }
     load.until_at_rest(sim, 4);
     assert_eq!(members(sim).len(), 3);
@@ -362,11 +362,11 @@ fn the_first_split_is_refused_while_any_precondition_fails() {
     join(sim, 4);
     sim.until("it has joined", |sim| members(sim).iter().filter(|it| it.voter).count() == 4);
     is_refused(sim, "GROW 2 FORCE", "n4 is an embedded node");
-    sim.stop(4, Kill::Power);
+    sim.stop(4, KillMode::Power);
     watch_for(sim, 3);
     is_refused(sim, "GROW 2 FORCE", "n4 can't be reached");
     assert_eq!(order(sim, "LEAVE n4"), ok());
-    Line::after(sim, 2, &["SUNION a b"]);
+    OpenConnection::after(sim, 2, &["SUNION a b"]);
     watch_for(sim, 2);
     is_refused(sim, "GROW 2", "SUNION");
     assert_eq!(layout(sim).version, 0, "a refusal stores nothing");
@@ -377,8 +377,8 @@ fn the_first_split_is_refused_while_any_precondition_fails() {
 #[test]
 fn growth_considers_only_splittable_data_and_counts_each_expiry_once() {
     let sim = &mut three(1, 0, |_, config| config.scrub_every = Duration::from_hours(24));
-    sim.cluster.watch().set_hashing(Hashing::Never);
-    let lines = [Line::to(sim, 1), Line::after(sim, 1, &["SELECT 1"])];
+    sim.cluster.watch().set_hashing(HashFrequency::Never);
+    let lines = [OpenConnection::to(sim, 1), OpenConnection::after(sim, 1, &["SELECT 1"])];
     for (line, key) in lines.iter().flat_map(|line| (0..32).map(move |key| (line, key))) {
         assert_eq!(line.ask(sim, &[&format!("SETRANGE k{key} 99999 x")]), [Frame::Int(100_000)]);
     }
@@ -403,7 +403,7 @@ fn more_than_half_full(shards: u16) -> Sim {
         (config.max_memory_bytes, config.scrub_every) = (16 * MIB, Duration::from_hours(24));
         config.segment_bytes = 16 << 20;
     });
-    sim.cluster.watch().set_hashing(Hashing::Never);
+    sim.cluster.watch().set_hashing(HashFrequency::Never);
     let keys = (0..).map(|it| format!("k{it}")).filter(|key| slot(key.as_bytes()) >= 8192);
     for key in keys.take(90) {
         assert_eq!(sim.ask(1, &["SETRANGE", &key, "99999", "x"]).0, Frame::Int(100_000));
@@ -416,7 +416,7 @@ fn more_than_half_full(shards: u16) -> Sim {
 fn a_full_cluster_is_told_the_limit_for_its_first_split_and_a_cache_evicts_if_forced() {
     let sim = &mut more_than_half_full(0);
     is_refused(sim, "GROW 2 FORCE", "`quorate config set max-memory 24mb`");
-    Line::after(sim, 1, &["CONFIG SET maxmemory-policy allkeys-lru"]);
+    OpenConnection::after(sim, 1, &["CONFIG SET maxmemory-policy allkeys-lru"]);
     watch_for(sim, 1);
     is_refused(sim, "GROW 2", "evicts up to half of the keys");
     assert_eq!(order(sim, "GROW 2 FORCE"), ok());
@@ -428,7 +428,7 @@ fn a_full_cluster_is_told_the_limit_for_its_first_split_and_a_cache_evicts_if_fo
 #[test]
 fn a_split_by_slots_is_refused_if_it_would_evict_unlisted_keys() {
     let sim = &mut more_than_half_full(1);
-    Line::after(sim, 1, &["CONFIG SET maxmemory-policy allkeys-lru"]);
+    OpenConnection::after(sim, 1, &["CONFIG SET maxmemory-policy allkeys-lru"]);
     watch_for(sim, 1);
     is_refused(sim, "SPLIT 8192-16383", "`quorate cache add`");
     assert_eq!(sim.ask(1, &["DBSIZE"]).0, Frame::Int(90));
@@ -438,10 +438,16 @@ fn a_split_by_slots_is_refused_if_it_would_evict_unlisted_keys() {
 fn while_the_machines_have_room_a_shard_that_stays_large_neither_evicts_nor_refuses_writes() {
     for policy in ["volatile-lru", "allkeys-lru"] {
         let sim = &mut more_than_half_full(0);
-        (1..=3).for_each(|number| drop(Line::after(sim, number, &["CONFIG SET maxmemory 28mb"])));
+        (1..=3).for_each(|number| {
+            drop(OpenConnection::after(sim, number, &["CONFIG SET maxmemory 28mb"]))
+        });
         let policy = format!("CONFIG SET maxmemory-policy {policy}");
         // No split divides this database.
-        let line = Line::after(sim, 1, &[&policy, "SWAPDB 0 1", "SELECT 1", "SET lock 1 EX 9999"]);
+        let line = OpenConnection::after(
+            sim,
+            1,
+            &[&policy, "SWAPDB 0 1", "SELECT 1", "SET lock 1 EX 9999"],
+        );
         let mut load = Load::start(sim);
         assert_eq!(load.order(sim, 2, "GROW 4 FORCE"), ok());
         load.until_at_rest(sim, 4);
@@ -455,16 +461,16 @@ fn while_the_machines_have_room_a_shard_that_stays_large_neither_evicts_nor_refu
 #[test]
 fn a_leader_with_the_disk_engine_checks_the_first_split_against_its_followers_memory() {
     let sim = &mut three(2, 0, |_, config| config.max_memory_bytes = 4 * MIB);
-    sim.cluster.watch().set_hashing(Hashing::Never);
+    sim.cluster.watch().set_hashing(HashFrequency::Never);
     // Small keys use much more memory than their size in bytes.
     for round in 0..24 {
         let pairs = Vec::from_iter((0..1000).map(|it| format!("{round}:{it} 1")));
-        Line::after(sim, 1, &["SELECT 1", &format!("MSET {}", pairs.join(" "))]);
+        OpenConnection::after(sim, 1, &["SELECT 1", &format!("MSET {}", pairs.join(" "))]);
     }
     let held = sim.status(1).engine_memory_bytes;
     let limit = format!("CONFIG SET maxmemory {}", 2 * held);
-    [1, 3].into_iter().for_each(|number| drop(Line::after(sim, number, &[&limit])));
-    sim.stop(2, Kill::Power);
+    [1, 3].into_iter().for_each(|number| drop(OpenConnection::after(sim, number, &[&limit])));
+    sim.stop(2, KillMode::Power);
     sim.start(2);
     watch_for(sim, 4);
     assert_eq!(order(sim, "TRANSFER n2"), ok());
@@ -474,7 +480,9 @@ fn a_leader_with_the_disk_engine_checks_the_first_split_against_its_followers_me
 #[test]
 fn growth_uses_a_memory_limit_that_was_just_raised() {
     let sim = &mut more_than_half_full(0);
-    (1..=3).for_each(|number| drop(Line::after(sim, number, &["CONFIG SET maxmemory 24mb"])));
+    (1..=3).for_each(|number| {
+        drop(OpenConnection::after(sim, number, &["CONFIG SET maxmemory 24mb"]))
+    });
     assert_eq!(order(sim, "GROW 2"), ok());
     until_at_rest(sim, 2);
     assert_eq!(sim.ask(1, &["DBSIZE"]).0, Frame::Int(90));
@@ -483,11 +491,11 @@ fn growth_uses_a_memory_limit_that_was_just_raised() {
 #[test]
 fn splits_are_refused_during_an_import() {
     let sim = &mut three(1, 1, |_, _| ());
-    Line::after(sim, 2, &["IMPORT STEP 0 1 start"]);
+    OpenConnection::after(sim, 2, &["IMPORT STEP 0 1 start"]);
     for words in ["GROW 2", "SPLIT 1"] {
         is_refused(sim, words, "an import has not finished");
     }
-    Line::after(sim, 2, &["IMPORT END"]);
+    OpenConnection::after(sim, 2, &["IMPORT END"]);
     assert_eq!(order(sim, "GROW 2"), ok());
 }
 
@@ -525,7 +533,7 @@ fn growth_reports_what_it_waits_for_can_be_cancelled_and_tolerates_a_lost_node()
     let stall = |sim: &mut Sim| {
         assert_eq!(order(sim, "GROW 3"), ok());
         sim.until("a plan", |sim| layout(sim).split.is_some());
-        sim.stop(3, Kill::Power);
+        sim.stop(3, KillMode::Power);
         sim.until("it says why it waits", |sim| {
             let table = sim.node(2).table();
             let step = table.progress.as_ref().map(|progress| progress.step);

@@ -12,7 +12,7 @@ use quorate_node::shards::{Layout, ShardSplitPhase};
 use quorate_sim::cluster::{NodeSpec, OPERATOR_PORT};
 use quorate_sim::resp::Frame;
 use quorate_sim::world::disk::Failure;
-use quorate_sim::world::{Chance, Kill};
+use quorate_sim::world::{KillMode, Random};
 
 use crate::healing::{in_zones, join, members, order};
 use crate::long::{ENGINES, bulk, many, slow_down};
@@ -107,7 +107,7 @@ impl Change {
         let left = sim.world.disk(host).still_passing();
         // The state that the failure left must also survive a power failure.
         sim.world.disk(host).repair();
-        sim.stop(victim, Kill::Power);
+        sim.stop(victim, KillMode::Power);
         comes_to_rest_with(&mut sim, self.shards_after);
         assert_eq!(lost_keys(&mut sim), 0);
         left.map(|left| passing - left)
@@ -161,28 +161,28 @@ fn a_member_is_deleted_whichever_disk_operation_fails() {
 /// each change. `pass` advances the simulation.
 pub(crate) fn grow_under_faults<Scene>(
     seed: u64,
-    scene: &mut Scene,
+    host_set: &mut Scene,
     sim: fn(&mut Scene) -> &mut Sim,
     pass: fn(&mut Scene, Duration),
 ) {
-    let mut chance = Chance::new(seed, "growth");
-    let mut some = |ms_max| Duration::from_millis(chance.below(ms_max));
+    let mut random = Random::new(seed, "growth");
+    let mut some = |ms_max| Duration::from_millis(random.below(ms_max));
     for (words, victim, shards) in
         [("GROW 2 FORCE", 2, 2), ("GROW 4", 1, 4), ("BALANCE", 3, 4), ("BALANCE", 1, 4)]
     {
-        let answer = order(sim(scene), words);
+        let answer = order(sim(host_set), words);
         assert!(!matches!(answer, Frame::Error(_)), "{words}: {answer:?}");
-        pass(scene, some(1_000));
-        sim(scene).stop(victim, Kill::Process);
-        pass(scene, some(1_000));
-        sim(scene).start(victim);
+        pass(host_set, some(1_000));
+        sim(host_set).stop(victim, KillMode::Process);
+        pass(host_set, some(1_000));
+        sim(host_set).start(victim);
         if victim == 3 {
-            [4, 5].into_iter().for_each(|number| join(sim(scene), number));
+            [4, 5].into_iter().for_each(|number| join(sim(host_set), number));
         }
-        pass(scene, Duration::from_secs(3));
-        comes_to_rest_with(sim(scene), shards);
+        pass(host_set, Duration::from_secs(3));
+        comes_to_rest_with(sim(host_set), shards);
     }
-    let (sim, name) = (sim(scene), "n5".to_owned());
+    let (sim, name) = (sim(host_set), "n5".to_owned());
     assert_eq!(members(sim).len(), 5);
     assert!(sim.cluster.watch().layout().unwrap().placement.iter().any(|it| it.contains(&name)));
 }
@@ -303,7 +303,7 @@ fn a_cluster_of_an_earlier_format_that_stops_in_a_split_upgrades_by_a_full_resta
                 }
             }
             assert_eq!(sim.status(1).format, format);
-            (1..=3).for_each(|number| sim.stop(number, Kill::Process));
+            (1..=3).for_each(|number| sim.stop(number, KillMode::Process));
             comes_to_rest_with(&mut sim, 2);
             sim.until("the upgrade", |it| it.status(1).format == quorate_node::FORMATS.highest);
             assert_eq!(lost_keys(&mut sim), 0, "format {format}, {engine:?}");

@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use quorate_api::status::{MemberStatus, Wish};
 use quorate_node::{Config, JoinMode};
-use quorate_sim::client::operator::Leaving;
+use quorate_sim::client::operator::RemovalReason;
 use quorate_sim::cluster::{NodeSpec, OPERATOR_PORT};
 use quorate_sim::resp::Frame;
-use quorate_sim::world::{Kill, Pause};
+use quorate_sim::world::{KillMode, Pause};
 
 use crate::sim::{Sim, ok};
 
@@ -86,14 +86,14 @@ fn with_a_spare(settings: &str, adjust: impl Fn(&NodeSpec, &mut Config) + 'stati
 #[test]
 fn a_silent_voter_becomes_a_spare_that_votes_again_when_it_is_needed_or_is_forgotten() {
     let mut sim = with_a_spare(" forget-after 20s", |_, _| ());
-    sim.stop(2, Kill::Power);
+    sim.stop(2, KillMode::Power);
     until_roles(&mut sim, "n1 n3 n4", "n2");
     sim.start(2);
     sim.run_for(2 * SECOND);
-    sim.stop(1, Kill::Power);
+    sim.stop(1, KillMode::Power);
     until_roles(&mut sim, "n2 n3 n4", "n1");
     until_roles(&mut sim, "n2 n3 n4", "");
-    sim.stop(3, Kill::Power);
+    sim.stop(3, KillMode::Power);
     sim.run_for(30 * SECOND);
     until_roles(&mut sim, "n2 n3 n4", "");
     assert_eq!(sim.ask(2, &["SET", "k", "v"]).0, ok());
@@ -105,7 +105,7 @@ fn a_silent_voter_becomes_a_spare_that_votes_again_when_it_is_needed_or_is_forgo
 fn a_rolling_restart_moves_no_vote_although_it_takes_longer_than_the_policy_waits() {
     let mut sim = with_a_spare("", |_, _| ());
     for number in [2, 3, 2, 3, 4, 1] {
-        sim.stop(number, Kill::Process);
+        sim.stop(number, KillMode::Process);
         sim.run_for(2 * SECOND);
         sim.start(number);
         sim.run_for(2 * SECOND);
@@ -116,7 +116,7 @@ fn a_rolling_restart_moves_no_vote_although_it_takes_longer_than_the_policy_wait
 #[test]
 fn a_leader_does_not_mistake_its_own_pause_for_unreachable_members() {
     let mut sim = with_a_spare("", |_, _| ());
-    sim.stop(3, Kill::Process);
+    sim.stop(3, KillMode::Process);
     sim.run_for(SECOND);
     // All running nodes are paused, so n1 is still the leader when they resume.
     for number in [1, 2, 4] {
@@ -163,11 +163,11 @@ fn operator_requests_preserve_the_number_of_voters() {
     until_roles(&mut sim, "n1 n4 n5", "n3");
 
     // The spare is quicker than the successor that the operator has named.
-    sim.stop(5, Kill::Power);
+    sim.stop(5, KillMode::Power);
     sim.world.disk(sim.host(6)).slow(100_000);
     assert_eq!(order(&mut sim, "JOIN n6 n6:7000 n5"), ok());
     until_roles(&mut sim, "n1 n3 n4", "n5");
-    sim.stop(6, Kill::Process);
+    sim.stop(6, KillMode::Process);
     sim.world.disk(sim.host(6)).repair();
     sim.start(6);
     until_roles(&mut sim, "n1 n3 n4", "n6");
@@ -180,7 +180,7 @@ fn operator_requests_preserve_the_number_of_voters() {
 /// Corrupts the log of n2, and waits until n2 has rejoined with a new node ID.
 fn damage(sim: &mut Sim) {
     let highest = members(sim).iter().map(|it| it.node).max();
-    sim.stop(2, Kill::Process);
+    sim.stop(2, KillMode::Process);
     assert!(sim.world.disk(sim.host(2)).vanish("/data/log/manifest".as_ref()));
     sim.start(2);
     sim.until("it has a new number", |sim| named(sim, |it| Some(it.node) > highest) == "n2");
@@ -235,7 +235,7 @@ fn a_change_of_the_zones_that_vote_moves_the_cluster_and_loses_nothing() {
     assert_eq!(sim.ask(1, &["SET", "k", "v"]).0, ok());
     assert_eq!(order(&mut sim, "POLICY replace-after 2s vote-in us"), ok());
     until_roles(&mut sim, "n4 n5 n6", "n1 n2 n3");
-    (1..=3).for_each(|number| sim.stop(number, Kill::Power));
+    (1..=3).for_each(|number| sim.stop(number, KillMode::Power));
     assert_eq!(sim.ask(4, &["GET", "k"]).0, Frame::Bulk("v".to_owned()));
 }
 
@@ -247,9 +247,9 @@ fn a_member_list_full_of_unreachable_spares_still_admits_a_new_node() {
         join(&mut sim, number);
         let name = format!("n{number}");
         sim.until("it is a member", |sim| members(sim).iter().any(|it| it.id == name));
-        sim.stop(number, Kill::Power);
+        sim.stop(number, KillMode::Power);
         let host = sim.host(number);
-        sim.cluster.removed(&mut sim.world, host, Leaving::ForGood);
+        sim.cluster.removed(&mut sim.world, host, RemovalReason::ForGood);
     }
     assert_eq!((members(&sim).len(), named(&sim, |it| it.voter)), (32, "n1 n2 n3".to_owned()));
 }
@@ -268,7 +268,7 @@ fn zones_and_a_policy_wait_for_the_end_of_an_upgrade() {
     );
     let refusal = order(&mut sim, "POLICY voters 3");
     assert!(matches!(&refusal, Frame::Error(it) if it.contains("upgrade all")), "{refusal:?}");
-    (1..=3).for_each(|number| sim.stop(number, Kill::Process));
+    (1..=3).for_each(|number| sim.stop(number, KillMode::Process));
     (1..=2).for_each(|number| sim.start(number));
     sim.run_for(5 * SECOND);
     assert_eq!(named(&sim, |it| it.zone.is_empty()), "n1 n2 n3");

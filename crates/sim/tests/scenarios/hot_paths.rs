@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use quorate_sim::observe::Hashing;
+use quorate_sim::observe::HashFrequency;
 use quorate_sim::resp::Frame;
 
 use crate::sim::Sim;
@@ -37,7 +37,7 @@ fn run_workload(shards: u16) -> Vec<String> {
         config.scrub_every = Duration::from_secs(3600);
     };
     let mut sim = Sim::with(1, 3, move |spec| spec.shards = shards, spacious, |_| ());
-    sim.cluster.watch().set_hashing(Hashing::Never);
+    sim.cluster.watch().set_hashing(HashFrequency::Never);
     // Shard leaders need time to spread over the nodes.
     sim.run_for(Duration::from_secs(if shards == 0 { 2 } else { 20 }));
     let (leader, value) = (sim.leader().unwrap(), "v".repeat(100));

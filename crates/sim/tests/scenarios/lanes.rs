@@ -9,20 +9,20 @@ use std::sync::{Arc, Mutex};
 use quorate_env::disk::DirLock;
 use quorate_env::tasks::{Job, Task};
 use quorate_env::{Disk, DiskFile, Lane, OpenMode, Tasks};
-use quorate_sim::world::Kill;
+use quorate_sim::world::KillMode;
 
 use crate::sim::{Sim, ok};
 
 /// Watches what one node does with its disk.
 #[derive(Clone, Default)]
-struct Watch {
+struct DiskMonitor {
     /// Whether the node has finished starting, after which it must not block.
     runs: Arc<AtomicBool>,
     on_lane: Arc<AtomicBool>,
     offences: Arc<Mutex<Vec<String>>>,
 }
 
-impl Watch {
+impl DiskMonitor {
     fn blocks(&self, what: &str, path: &Path) {
         if self.runs.load(Ordering::Relaxed) && !self.on_lane.load(Ordering::Relaxed) {
             self.offences.lock().unwrap().push(format!("{what} {}", path.display()));
@@ -30,7 +30,7 @@ impl Watch {
     }
 }
 
-struct WatchedTasks(Arc<dyn Tasks>, Watch);
+struct WatchedTasks(Arc<dyn Tasks>, DiskMonitor);
 
 impl Tasks for WatchedTasks {
     fn spawn(&self, task: Task) {
@@ -41,7 +41,7 @@ impl Tasks for WatchedTasks {
     }
 }
 
-struct WatchedLane(Box<dyn Lane>, Watch);
+struct WatchedLane(Box<dyn Lane>, DiskMonitor);
 
 impl Lane for WatchedLane {
     fn submit(&self, job: Job) {
@@ -54,7 +54,7 @@ impl Lane for WatchedLane {
     }
 }
 
-struct WatchedDisk(Arc<dyn Disk>, Watch);
+struct WatchedDisk(Arc<dyn Disk>, DiskMonitor);
 
 impl Disk for WatchedDisk {
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Box<dyn DiskFile>> {
@@ -91,7 +91,7 @@ impl Disk for WatchedDisk {
     }
 }
 
-struct WatchedFile(Box<dyn DiskFile>, Box<Path>, Watch);
+struct WatchedFile(Box<dyn DiskFile>, Box<Path>, DiskMonitor);
 
 impl DiskFile for WatchedFile {
     fn read_at(&self, buf: &mut [u8], offset: u64) -> io::Result<usize> {
@@ -124,8 +124,10 @@ impl DiskFile for WatchedFile {
 /// Joins, writes, snapshots, a leader change and a removal must not block the main thread.
 #[test]
 fn a_running_node_writes_and_syncs_only_on_worker_threads() {
-    let watches: Vec<Watch> = (0..3).map(|_| Watch::default()).collect();
-    let of = |watches: &[Watch], number: u64| watches[usize::try_from(number - 1).unwrap()].clone();
+    let watches: Vec<DiskMonitor> = (0..3).map(|_| DiskMonitor::default()).collect();
+    let of = |watches: &[DiskMonitor], number: u64| {
+        watches[usize::try_from(number - 1).unwrap()].clone()
+    };
     let (looked, begun) = (watches.clone(), watches.clone());
     let look = move |spec: &mut quorate_sim::cluster::NodeSpec| {
         let watch = of(&looked, spec.number);
@@ -143,7 +145,7 @@ fn a_running_node_writes_and_syncs_only_on_worker_threads() {
     }
     sim.until("a snapshot", |sim| (1..=3).any(|number| sim.status(number).snapshots_made > 0));
     let leader = sim.leader().unwrap();
-    sim.stop(leader, Kill::Process);
+    sim.stop(leader, KillMode::Process);
     sim.until("another leader", |sim| sim.leader().is_some());
     sim.start(leader);
     sim.run_for(std::time::Duration::from_secs(2));

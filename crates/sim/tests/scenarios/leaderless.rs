@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use quorate_sim::resp::Frame;
-use quorate_sim::world::Kill;
+use quorate_sim::world::KillMode;
 
 use crate::sim::{Sim, is_not_applied, ok};
 
@@ -38,7 +38,7 @@ fn a_node_that_has_long_had_no_leader_rejects_commands_quickly_as_not_applied() 
 fn a_pipeline_without_a_leader_does_not_wait_once_per_command() {
     let mut sim = Sim::new(2, 3);
     for number in [2, 3] {
-        sim.stop(number, Kill::Power);
+        sim.stop(number, KillMode::Power);
     }
     sim.run_for(Duration::from_secs(3));
     let commands: Vec<&[&str]> =
@@ -54,7 +54,7 @@ fn stale_reads_continue_without_a_leader_even_after_a_write_of_their_session() {
     let mut sim = Sim::new(3, 3);
     assert_eq!(sim.ask(1, &["SET", "k", "v"]).0, ok());
     for number in [2, 3] {
-        sim.stop(number, Kill::Power);
+        sim.stop(number, KillMode::Power);
     }
     sim.run_for(Duration::from_secs(3));
     let answers = sim.ask_all(1, &[&["READONLY"], &["SET", "k", "w"], &["GET", "k"]]);
@@ -70,7 +70,7 @@ fn requests_during_a_change_of_leaders_succeed() {
         let mut sim = Sim::new(seed, 3);
         let leader = sim.leader().unwrap();
         let (old, term) = (sim.status(leader).node, sim.status(leader).term);
-        sim.stop(leader, Kill::Power);
+        sim.stop(leader, KillMode::Power);
         let asked = leader % 3 + 1;
         // Vary the delay from just before to long after the first node notices the leader's
         // failure.

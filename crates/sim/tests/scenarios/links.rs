@@ -15,7 +15,7 @@ use quorate_consensus::peers::{
 use quorate_consensus::{NodeId, Pace};
 use quorate_env::tasks::Task;
 use quorate_env::{Env, Listener};
-use quorate_sim::world::{HostId, Kill, Recording, World};
+use quorate_sim::world::{HostId, KillMode, TraceMode, World};
 
 const PORT: u16 = 7000;
 
@@ -24,9 +24,9 @@ const PORT: u16 = 7000;
 const NOTICED: Duration = Duration::from_millis(360 * 7);
 
 /// Accepts every peer.
-struct Open(u64);
+struct AdmitAll(u64);
 
-impl PeerAdmissionPolicy for Open {
+impl PeerAdmissionPolicy for AdmitAll {
     fn info(&self) -> NodeInfo {
         NodeInfo { cluster: ClusterId(1), node: NodeId(self.0), ..NodeInfo::default() }
     }
@@ -48,13 +48,13 @@ impl PeerAdmissionPolicy for Open {
 }
 
 #[derive(Clone, Default)]
-struct Seen {
+struct PeerEvents {
     inbox: Inbox,
     peers: Rc<RefCell<Option<Rc<Peers>>>>,
     events: Rc<RefCell<Vec<PeerEvent>>>,
 }
 
-impl Seen {
+impl PeerEvents {
     fn peers(&self) -> Rc<Peers> {
         self.peers.borrow().clone().unwrap()
     }
@@ -86,9 +86,9 @@ impl Seen {
 }
 
 /// Runs a process that only maintains the peer connections to node `other`.
-async fn live(env: Env, own: u64, other: u64, seen: Seen) {
+async fn live(env: Env, own: u64, other: u64, seen: PeerEvents) {
     let inbox = seen.inbox.clone();
-    let admission = Rc::new(Open(own));
+    let admission = Rc::new(AdmitAll(own));
     let peers =
         Peers::new(env.clone(), Secret::default(), admission, inbox.clone(), Pace::default());
     peers.keep(&[(NodeId(other), 1, format!("n{other}:{PORT}"))]);
@@ -114,12 +114,12 @@ async fn accept(env: Env, mut listener: Box<dyn Listener>, peers: Rc<Peers>) {
 struct Pair {
     world: World,
     hosts: [HostId; 2],
-    seen: [Seen; 2],
+    seen: [PeerEvents; 2],
 }
 
 impl Pair {
     fn new(seed: u64) -> Self {
-        let mut world = World::new(seed, Recording::Digest);
+        let mut world = World::new(seed, TraceMode::Digest);
         let hosts = [world.add_host("n1"), world.add_host("n2")];
         let mut pair = Self { world, hosts, seen: Default::default() };
         (0..2).for_each(|at| pair.start(at));
@@ -154,7 +154,7 @@ fn idle_links_stay_up() {
 #[test]
 fn links_go_down_when_a_peer_loses_power_and_recover_when_it_returns() {
     let mut pair = Pair::new(2);
-    pair.world.kill(pair.hosts[1], Kill::Power);
+    pair.world.kill(pair.hosts[1], KillMode::Power);
     pair.run_for(NOTICED);
     let first = pair.seen[0].clone();
     assert!(first.is_down(2));
@@ -167,7 +167,7 @@ fn links_go_down_when_a_peer_loses_power_and_recover_when_it_returns() {
 #[test]
 fn bytes_for_a_peer_that_has_vanished_do_not_pile_up() {
     let mut pair = Pair::new(3);
-    pair.world.kill(pair.hosts[1], Kill::Power);
+    pair.world.kill(pair.hosts[1], KillMode::Power);
     let first = pair.seen[0].clone();
     for _ in 0..64 {
         let mib = |out: &mut Vec<u8>| out.resize(out.len() + (1 << 20), 0);

@@ -455,7 +455,7 @@ fn death_in_the_midst(engine: EngineKind) {
     let many: Vec<&str> = many.iter().map(String::as_str).collect();
     let long = sim.begin(leader, &[&many]);
     sim.run_for(TAKES / 2);
-    sim.stop(leader, quorate_sim::world::Kill::Process);
+    sim.stop(leader, quorate_sim::world::KillMode::Process);
     drop(long);
     sim.until("another one leads", |sim| sim.leader().is_some());
     assert_eq!(

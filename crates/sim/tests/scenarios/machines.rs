@@ -9,9 +9,9 @@ use quorate_engine::EngineKind;
 use quorate_node::Config;
 use quorate_node::shards::NodeShardingRole;
 use quorate_sim::cluster::NodeSpec;
-use quorate_sim::observe::Hashing;
+use quorate_sim::observe::HashFrequency;
 use quorate_sim::resp::Frame;
-use quorate_sim::world::Kill;
+use quorate_sim::world::KillMode;
 
 use crate::memory::{LIMIT, is_oom, limited_with_shards, send};
 use crate::sim::{Sim, ok};
@@ -27,7 +27,7 @@ fn with_limits(times: [u64; 3]) -> Sim {
         (config.segment_bytes, config.snapshot_log_bytes) = (16 << 20, 1 << 30);
         config.scrub_every = Duration::from_secs(86_400);
     });
-    sim.cluster.watch().set_hashing(Hashing::Never);
+    sim.cluster.watch().set_hashing(HashFrequency::Never);
     sim
 }
 
@@ -73,7 +73,7 @@ fn a_small_machine_holds_the_shards_to_its_limit_but_not_long_after_it_has_died(
     let taken = fill(&mut sim, 1, &TAGS);
     assert!((LIMIT * 3 / 4..LIMIT * 5 / 4).contains(&taken), "{taken}");
     sim.run_for(Duration::from_secs(1));
-    sim.stop(3, Kill::Power);
+    sim.stop(3, KillMode::Power);
     sim.run_for(Duration::from_secs(10));
     assert!(is_oom(&write(&mut sim, 1, "more")), "it may only be restarting");
     sim.run_for(Duration::from_secs(21));
@@ -225,7 +225,7 @@ fn nothing_is_evicted_for_the_old_data_of_a_machine_that_comes_back() {
     assert_eq!(sim.ask(1, &["CONFIG", "SET", "maxmemory-policy", "allkeys-lru"]).0, ok());
     write_most(&mut sim, TAGS[0]);
     sim.run_for(Duration::from_secs(1));
-    sim.stop(3, Kill::Power);
+    sim.stop(3, KillMode::Power);
     sim.run_for(Duration::from_secs(31));
     assert_eq!(sim.ask(1, &["FLUSHALL"]).0, ok());
     sim.run_for(Duration::from_secs(1));
@@ -310,13 +310,13 @@ fn the_leader_knows_the_obstacles_of_all_members_also_after_they_have_restarted(
     assert_eq!(obstacles(&sim).unwrap().embedded, ["n3"]);
 
     // The other members remember both requests, and each node saves them.
-    sim.stop(2, Kill::Power);
+    sim.stop(2, KillMode::Power);
     sim.start(2);
     let names =
         |sim: &Sim| Vec::from_iter(sim.statuses().iter().map(|it| it.cross_slot.names.len()));
     sim.until("it knows both again", |sim| names(sim) == [2; 3]);
     sim.run_for(Duration::from_secs(3));
-    (1..=3).for_each(|number| sim.stop(number, Kill::Power));
+    (1..=3).for_each(|number| sim.stop(number, KillMode::Power));
     (1..=3).for_each(|number| sim.start(number));
     sim.until("it also knows the read, which is not in the log", |sim| {
         obstacles(sim).is_some_and(|it| it.cross_slot.names.len() == 2)

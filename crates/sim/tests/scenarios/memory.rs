@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use quorate_engine::EngineKind;
 use quorate_node::Config;
-use quorate_sim::observe::Hashing;
+use quorate_sim::observe::HashFrequency;
 use quorate_sim::resp::Frame;
 
 use crate::long::{ENGINES, bulk};
-use crate::sim::{Asked, Sim, ok};
+use crate::sim::{PendingReplies, Sim, ok};
 
 pub(crate) const LIMIT: u64 = 8 << 20;
 /// The number of bytes that scripts may add beyond the memory limit.
@@ -31,7 +31,7 @@ pub(crate) fn limited_with_shards(engine: EngineKind, shards: u16) -> (Sim, [u64
         spec.engine = if spec.number == 1 { engine } else { EngineKind::Memory };
     };
     let mut sim = Sim::with(1, 3, look, adjust, |_| ());
-    sim.cluster.watch().set_hashing(Hashing::Never);
+    sim.cluster.watch().set_hashing(HashFrequency::Never);
     sim.until("it knows the limit", |sim| shards > 0 || sim.status(1).max_memory_bytes == LIMIT);
     assert_eq!(sim.leader(), Some(1));
     (sim, [1, 2])
@@ -55,7 +55,7 @@ pub(crate) fn send(
 
 /// Sends each blocking command from its own client, to `nodes` in turn. Returns once the leader has
 /// registered the blocked clients.
-fn block(sim: &mut Sim, nodes: &[u64], lines: impl Iterator<Item = String>) -> Vec<Asked> {
+fn block(sim: &mut Sim, nodes: &[u64], lines: impl Iterator<Item = String>) -> Vec<PendingReplies> {
     let begin = |(line, at): (String, &u64)| sim.begin(*at, &[&Vec::from_iter(line.split(' '))]);
     let waiting = lines.zip(nodes.iter().cycle()).map(begin).collect();
     sim.run_for(Duration::from_secs(1));
@@ -394,7 +394,7 @@ fn a_write_that_fits_is_not_refused_because_later_ones_of_its_batch_are() {
 fn nothing_is_consumed_for_a_client_that_times_out_during_speculative_execution() {
     let adjust = |_: &_, config: &mut Config| config.max_memory_bytes = LIMIT;
     let mut sim = Sim::with(1, 3, crate::scripts::slow_trials, adjust, |_| ());
-    sim.cluster.watch().set_hashing(Hashing::Never);
+    sim.cluster.watch().set_hashing(HashFrequency::Never);
     let follower = sim.leader().unwrap() % 3 + 1;
     // Add so many entries that the read's memory bound exceeds the limit, and that its speculative
     // execution needs a worker thread.

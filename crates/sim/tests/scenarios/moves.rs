@@ -18,12 +18,12 @@ use quorate_sim::cluster::{DATA_DIR, NodeSpec};
 use quorate_sim::fault::area;
 use quorate_sim::resp::Frame;
 use quorate_sim::shards::tags;
-use quorate_sim::world::{Kill, Pause};
+use quorate_sim::world::{KillMode, Pause};
 
 use crate::healing::{in_zones, join, members, order};
 use crate::queues::Connection;
 use crate::shards::watch_for;
-use crate::sim::{Asked, LONG, Sim, ok};
+use crate::sim::{LONG, PendingReplies, Sim, ok};
 
 const SHARDS: u16 = 4;
 
@@ -116,7 +116,7 @@ fn settle<const N: usize>(sim: &mut Sim, numbers: [u64; N]) -> [usize; N] {
 }
 
 /// Starts overwriting the key of each shard in turn through node `number`, for `seconds`.
-fn write(sim: &mut Sim, number: u64, seconds: usize) -> Asked {
+fn write(sim: &mut Sim, number: u64, seconds: usize) -> PendingReplies {
     let tags = tags(SHARDS);
     let sets = Vec::from_iter(tags.iter().map(|tag| ["SET", tag, "v"]));
     let all = Vec::from_iter(sets.iter().map(|set| &set[..]).cycle().take(20 * seconds));
@@ -124,7 +124,7 @@ fn write(sim: &mut Sim, number: u64, seconds: usize) -> Asked {
 }
 
 #[track_caller]
-fn expect_no_error(sim: &mut Sim, writes: impl IntoIterator<Item = Asked>) {
+fn expect_no_error(sim: &mut Sim, writes: impl IntoIterator<Item = PendingReplies>) {
     for asked in writes {
         let failed = sim.answers(asked).into_iter().find(|(reply, _)| *reply != ok());
         assert_eq!(failed, None);
@@ -139,7 +139,7 @@ fn info(sim: &mut Sim, number: u64, section: &str) -> String {
 #[test]
 fn a_balance_includes_a_node_that_has_just_started() {
     let mut sim = placed(1, &[4], |_, _| ());
-    sim.stop(4, Kill::Process);
+    sim.stop(4, KillMode::Process);
     sim.run_for(Duration::from_secs(1));
     sim.start(4);
     assert_ne!(balance(&mut sim, "BALANCE DRY"), 0);
@@ -171,7 +171,7 @@ fn four_shards_go_from_three_machines_to_six_and_back() {
     for number in [4, 5, 6] {
         assert_eq!(order(&mut sim, &format!("LEAVE n{number}")), ok());
         until(&mut sim, "it ends", |sim| !sim.world.is_up(sim.host(number)));
-        sim.stop(number, Kill::Process);
+        sim.stop(number, KillMode::Process);
     }
     assert_eq!(settle(&mut sim, [1, 2, 3, 4, 5, 6]), [4, 4, 4, 0, 0, 0]);
     expect_no_error(&mut sim, writes);
@@ -282,7 +282,7 @@ fn a_removal_says_for_which_machine_or_shard_it_waits() {
         let says = |sim: &Sim, it| sim.node(it).table().obstacle.iter().any(|it| it.ends_with(why));
         until(sim, why, |sim| sim.leader().is_some_and(|it| says(sim, it)));
     };
-    sim.stop(6, Kill::Power);
+    sim.stop(6, KillMode::Power);
     sim.say_at("n1:7001", &["LEAVE", "n3"]);
     waits(&mut sim, "n6 does not answer");
     sim.start(6);
@@ -292,7 +292,7 @@ fn a_removal_says_for_which_machine_or_shard_it_waits() {
     // Without these two nodes, the root group keeps its majority but some shards lose theirs.
     let spare = members(&sim).into_iter().find(|it| it.is_spare && it.id != "n6").unwrap().id;
     for number in [6, spare[1..].parse().unwrap()] {
-        sim.stop(number, Kill::Power);
+        sim.stop(number, KillMode::Power);
     }
     watch_for(&mut sim, 3);
     sim.say_at("n1:7001", &["LEAVE", &spare]);
@@ -310,7 +310,7 @@ fn a_balance_and_a_removal_continue_while_the_nodes_lose_power_in_turn() {
             for number in [1, 4, 2, 5, 3, 6] {
                 sim.run_for(Duration::from_millis(150 * (seed % 7) + 100 * number));
                 sim.cluster.watch().look();
-                sim.stop(number, Kill::Power);
+                sim.stop(number, KillMode::Power);
                 sim.start(number);
             }
         };
@@ -329,14 +329,14 @@ fn a_balance_and_a_removal_continue_while_the_nodes_lose_power_in_turn() {
 #[test]
 fn the_members_of_a_dead_machine_are_replaced_and_it_drops_them_or_is_forgotten() {
     let mut sim = placed(1, &[4, 5], |_, _| ());
-    sim.stop(1, Kill::Power);
+    sim.stop(1, KillMode::Power);
     watch_for(&mut sim, 4);
     assert_eq!(placed_on(&sim, 1).len(), 4, "it may only be restarting");
     until(&mut sim, "it is replaced", |sim| placed_on(sim, 1).is_empty());
     assert_eq!(settle(&mut sim, [2, 3, 4, 5]), [4, 4, 4, 0], "n4 is in its zone");
     sim.start(1);
     assert_eq!(settle(&mut sim, [1]), [0]);
-    sim.stop(4, Kill::Power);
+    sim.stop(4, KillMode::Power);
     until(&mut sim, "it is forgotten", |sim| members(sim).len() == 4);
     assert_eq!(settle(&mut sim, [1, 2, 3, 5]), [4, 4, 4, 0]);
 }

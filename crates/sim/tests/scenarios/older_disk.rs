@@ -5,10 +5,10 @@
 
 use std::time::Duration;
 
-use quorate_sim::client::operator::Leaving;
+use quorate_sim::client::operator::RemovalReason;
 use quorate_sim::cluster::OPERATOR_PORT;
 use quorate_sim::resp::Frame;
-use quorate_sim::world::Kill;
+use quorate_sim::world::KillMode;
 
 use crate::sim::{Sim, ok};
 
@@ -25,7 +25,7 @@ fn gone_back(seed: u64) -> (Sim, [u64; 3]) {
     let (back, other) = (leader % 3 + 1, (leader + 1) % 3 + 1);
     assert_eq!(sim.ask(leader, &["SET", "k", "old"]).0, ok());
     sim.run_for(Duration::from_secs(1));
-    sim.stop(back, Kill::Power);
+    sim.stop(back, KillMode::Power);
     let copy = sim.world.disk(sim.host(back)).copy();
     sim.start(back);
     sim.run_for(Duration::from_millis(100));
@@ -36,7 +36,7 @@ fn gone_back(seed: u64) -> (Sim, [u64; 3]) {
         sim.cut_both_ways(other, number);
     }
     assert_eq!(sim.ask(leader, &["SET", "k", "new"]).0, ok());
-    sim.stop(back, Kill::Power);
+    sim.stop(back, KillMode::Power);
     sim.world.disk(sim.host(back)).restore(copy);
     (sim, [leader, back, other])
 }
@@ -67,12 +67,12 @@ fn a_member_with_a_rolled_back_disk_is_rejected_and_no_acknowledged_write_is_los
         let addr = format!("n{serving}:{OPERATOR_PORT}");
         assert_eq!(sim.ask_at(&addr, &[&["LEAVE", &name]]).remove(0).0, ok());
         let host = sim.host(back);
-        sim.cluster.removed(&mut sim.world, host, Leaving::Replaced);
+        sim.cluster.removed(&mut sim.world, host, RemovalReason::Replaced);
         sim.until("another one votes in its place", |sim| {
             let members = sim.leader().map(|leader| sim.status(leader).members);
             members.is_some_and(|all| all.len() == 3 && all.iter().all(|it| it.voter && it.alive))
         });
-        sim.stop(leader, Kill::Power);
+        sim.stop(leader, KillMode::Power);
         sim.until("the others serve", |sim| sim.leader().is_some());
         for number in [back, other] {
             assert_eq!(sim.ask(number, &["GET", "k"]).0, bulk("new"), "seed {seed}: node {number}");
@@ -87,7 +87,7 @@ fn a_member_whose_restored_disk_has_all_acknowledged_entries_serves() {
     let back = leader % 3 + 1;
     assert_eq!(sim.ask(leader, &["SET", "k", "v"]).0, ok());
     sim.run_for(Duration::from_secs(1));
-    sim.stop(back, Kill::Power);
+    sim.stop(back, KillMode::Power);
     let disk = sim.world.disk(sim.host(back));
     let copy = disk.copy();
     disk.restore(copy);

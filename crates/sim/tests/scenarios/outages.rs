@@ -19,7 +19,7 @@ use quorate_env::{Env, Stream};
 use quorate_node::Config;
 use quorate_sim::cluster::NodeSpec;
 use quorate_sim::resp::{Frame, Reader, encode_request};
-use quorate_sim::world::{Kill, Now, SimTime};
+use quorate_sim::world::{KillMode, SimTime, TrueClock};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use crate::sim::{LONG, Sim, ok};
@@ -63,9 +63,9 @@ const NODES: [(u64, &str); 3] = [(LEADER, "leader"), (A, "follower A"), (B, "fol
 
 /// Each class has a name, a command that precedes the fault, and the command under test. `KEY`
 /// stands for a list of the connection's own that has two elements.
-type Class = (&'static str, &'static [&'static str], &'static [&'static str]);
+type CommandClass = (&'static str, &'static [&'static str], &'static [&'static str]);
 
-const CLASSES: [Class; 8] = [
+const CLASSES: [CommandClass; 8] = [
     ("stale read", &["READONLY"], &["GET", "key"]),
     ("read", &["PING"], &["GET", "key"]),
     ("lease renewal", &["PING"], &["VKV.LEASE", "KEEPALIVE", "7"]),
@@ -126,7 +126,7 @@ impl Fault {
             sim.world.disk(sim.host(*node)).set_latency(Duration::from_secs(600));
         }
         for node in self.down {
-            sim.stop(*node, Kill::Process);
+            sim.stop(*node, KillMode::Process);
         }
         for node in self.isolated {
             for (other, _) in NODES.into_iter().filter(|(other, _)| other != node) {
@@ -217,11 +217,11 @@ fn show(reply: &Frame) -> String {
 struct Client {
     addr: String,
     key: String,
-    class: Class,
+    class: CommandClass,
     /// When the command is sent, counted from `fault_at`.
     delay: Duration,
     fault_at: Rc<Cell<Option<SimTime>>>,
-    now: Now,
+    now: TrueClock,
     seen: Rc<RefCell<Observation>>,
 }
 

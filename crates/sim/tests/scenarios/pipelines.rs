@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use quorate_engine::EngineKind;
 use quorate_sim::resp::Frame;
-use quorate_sim::world::Kill;
+use quorate_sim::world::KillMode;
 
 use crate::sim::{Sim, is_not_applied, ok};
 
@@ -219,7 +219,7 @@ fn a_write_that_is_lost_on_its_way_to_the_leader_does_not_follow_later_ones() {
     sim.run_for(pause * 2 / 3);
     sim.world.wire().heal(sim.host(follower), sim.host(leader));
     sim.until("the second write is there", |sim| sim.status(follower).databases.len() == 1);
-    sim.stop(leader, Kill::Power);
+    sim.stop(leader, KillMode::Power);
     sim.until("another one leads", |sim| sim.leader().is_some());
     let answers = frames(sim.answers(asked));
     assert!(is_not_applied(&answers[0]), "{answers:?}");

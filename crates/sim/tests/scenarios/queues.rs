@@ -7,7 +7,7 @@ use quorate_api::Api as _;
 use quorate_env::tasks::Task;
 use quorate_env::{Env, Stream};
 use quorate_sim::resp::{Frame, Reader, encode_request};
-use quorate_sim::world::{Kill, Pause};
+use quorate_sim::world::{KillMode, Pause};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use crate::sim::{LONG, Sim, ok};
@@ -83,7 +83,7 @@ fn left_of_two(seed: u64, fault: Fault) -> Frame {
         next.applied == sim.status(leader).applied && next.applied > sim.status(behind).applied
     });
     if fault == Fault::Killed {
-        sim.stop(leader, Kill::Process);
+        sim.stop(leader, KillMode::Process);
     } else {
         sim.run_for(Duration::from_secs(3));
         sim.heal_both_ways(leader, behind);

@@ -20,7 +20,7 @@ mod shared_memory;
 use std::time::Duration;
 
 use quorate_api::shards::ShardId;
-use quorate_sim::world::{Chance, Kill, Pause};
+use quorate_sim::world::{KillMode, Pause, Random};
 
 use crate::sim::Sim;
 
@@ -64,14 +64,14 @@ pub(crate) fn finds(
 
 /// Injects a temporary fault on one of three nodes, usually the leader. The only fault that can
 /// affect `spared` is a partition.
-fn strike(sim: &mut Sim, chance: &mut Chance, spared: Option<u64>) {
-    let leader = sim.leader().filter(|_| !chance.one_in(4));
-    let victim = leader.unwrap_or_else(|| chance.within(1..4));
+fn strike(sim: &mut Sim, random: &mut Random, spared: Option<u64>) {
+    let leader = sim.leader().filter(|_| !random.one_in(4));
+    let victim = leader.unwrap_or_else(|| random.within(1..4));
     let others = [victim % 3 + 1, (victim + 1) % 3 + 1];
-    let lasts = chance.duration(Duration::from_millis(20)..Duration::from_millis(1500));
-    match chance.below(if spared == Some(victim) { 2 } else { 5 }) {
+    let lasts = random.duration(Duration::from_millis(20)..Duration::from_millis(1500));
+    match random.below(if spared == Some(victim) { 2 } else { 5 }) {
         cut @ (0 | 1) => {
-            let others = if cut == 0 { &others[..] } else { &others[chance.index(2)..][..1] };
+            let others = if cut == 0 { &others[..] } else { &others[random.index(2)..][..1] };
             others.iter().for_each(|other| sim.cut_both_ways(victim, *other));
             sim.run_for(lasts);
             others.iter().for_each(|other| sim.heal_both_ways(victim, *other));
@@ -81,7 +81,7 @@ fn strike(sim: &mut Sim, chance: &mut Chance, spared: Option<u64>) {
             sim.run_for(lasts);
         }
         how => {
-            sim.stop(victim, if how == 3 { Kill::Process } else { Kill::Power });
+            sim.stop(victim, if how == 3 { KillMode::Process } else { KillMode::Power });
             sim.run_for(lasts);
             sim.start(victim);
         }

@@ -3,9 +3,9 @@
 
 use std::time::Duration;
 
-use quorate_sim::client::operator::Leaving;
+use quorate_sim::client::operator::RemovalReason;
 use quorate_sim::cluster::OPERATOR_PORT;
-use quorate_sim::world::Kill;
+use quorate_sim::world::KillMode;
 
 use crate::sim::{LONG, Sim, ok};
 
@@ -25,12 +25,12 @@ fn is_up(sim: &Sim, number: u64) -> bool {
 /// vote of the removed one.
 #[test]
 fn a_removal_is_acknowledged_once_the_remaining_members_have_stored_it_durably() {
-    for (seed, how) in [(1, Kill::Process), (2, Kill::Power), (3, Kill::Power)] {
+    for (seed, how) in [(1, KillMode::Process), (2, KillMode::Power), (3, KillMode::Power)] {
         let mut sim = Sim::new(seed, 2);
         let stays = sim.leader().unwrap();
         let goes = stays % 2 + 1;
         remove(&mut sim, stays, goes);
-        sim.stop(goes, Kill::Power);
+        sim.stop(goes, KillMode::Power);
         sim.stop(stays, how);
         sim.start(stays);
         sim.until("who stays leads without who is gone", |sim| sim.leader() == Some(stays));
@@ -46,7 +46,7 @@ fn a_removed_member_stops_even_if_its_removal_notice_could_not_be_sent() {
         let mut sim = Sim::new(seed, 3);
         let leader = sim.leader().unwrap();
         let goes = leader % 3 + 1;
-        sim.stop(goes, Kill::Process);
+        sim.stop(goes, KillMode::Process);
         sim.run_for(Duration::from_secs(6));
         sim.start(goes);
         sim.run_for(Duration::from_millis(since_start_ms));
@@ -64,7 +64,7 @@ fn a_member_that_lost_its_log_and_was_removed_meanwhile_stops() {
     assert_eq!(sim.ask(1, &["SET", "k", "v"]).0, ok());
     let leader = sim.leader().unwrap();
     let (goes, other) = (leader % 3 + 1, (leader + 1) % 3 + 1);
-    sim.stop(goes, Kill::Process);
+    sim.stop(goes, KillMode::Process);
     let disk = sim.world.disk(sim.host(goes));
     // The ballast file has no content to damage.
     let is_log = |path: &std::path::PathBuf| {
@@ -91,7 +91,7 @@ fn a_member_that_lost_its_log_and_was_removed_meanwhile_stops() {
 #[test]
 fn a_removed_member_whose_peers_were_all_replaced_at_their_addresses_stops() {
     let mut sim = Sim::new(1, 3);
-    sim.stop(3, Kill::Process);
+    sim.stop(3, KillMode::Process);
     let through = |sim: &mut Sim, not: u64| {
         sim.until("somebody leads", |sim| sim.leader().is_some());
         sim.leader().filter(|leader| *leader != not).unwrap_or(3 - not)
@@ -102,7 +102,7 @@ fn a_removed_member_whose_peers_were_all_replaced_at_their_addresses_stops() {
         let other = through(&mut sim, goes);
         remove(&mut sim, other, goes);
         let host = sim.host(goes);
-        sim.cluster.removed(&mut sim.world, host, Leaving::Replaced);
+        sim.cluster.removed(&mut sim.world, host, RemovalReason::Replaced);
         sim.until("another one votes in its place", |sim| {
             let members = sim.status(other).members;
             members.len() == 2 && members.iter().all(|member| member.voter)
@@ -117,14 +117,14 @@ fn a_removed_member_whose_peers_were_all_replaced_at_their_addresses_stops() {
 #[test]
 fn a_removed_member_does_not_start_again_though_nobody_is_left_to_tell_it() {
     let mut sim = Sim::new(1, 3);
-    sim.stop(3, Kill::Process);
+    sim.stop(3, KillMode::Process);
     sim.until("somebody leads", |sim| sim.leader().is_some());
     let leader = sim.leader().unwrap();
     remove(&mut sim, leader, 3);
     sim.start(3);
     sim.until("who was removed stops", |sim| !is_up(sim, 3));
-    sim.stop(1, Kill::Process);
-    sim.stop(2, Kill::Process);
+    sim.stop(1, KillMode::Process);
+    sim.stop(2, KillMode::Process);
     sim.start(3);
     sim.run_for(Duration::from_secs(5));
     assert!(!is_up(&sim, 3), "it was removed, and goes on");
@@ -136,7 +136,7 @@ fn a_removed_member_does_not_start_again_though_nobody_is_left_to_tell_it() {
 #[test]
 fn a_removed_member_that_knows_no_current_member_is_notified_at_its_join_addresses() {
     let mut sim = Sim::with_spares(1, 3, 2);
-    sim.stop(3, Kill::Process);
+    sim.stop(3, KillMode::Process);
     let leader = sim.leader().unwrap_or(1);
     sim.until("somebody leads", |sim| sim.leader().is_some());
     remove(&mut sim, leader, 3);
@@ -154,7 +154,7 @@ fn a_removed_member_that_knows_no_current_member_is_notified_at_its_join_address
         remove(&mut sim, 4, goes);
         sim.until("who was removed stops", |sim| !is_up(sim, goes));
         let host = sim.host(goes);
-        sim.cluster.removed(&mut sim.world, host, Leaving::ForGood);
+        sim.cluster.removed(&mut sim.world, host, RemovalReason::ForGood);
     }
     sim.until("the newcomers are alone", |sim| votes(sim, 2));
     sim.start(3);
@@ -191,11 +191,11 @@ fn a_removal_known_from_a_snapshot_is_not_announced_until_the_other_members_know
         // Append an entry that no other node receives, which makes the log larger than the data.
         drop(sim.begin(first, &[&["SET", "k", &"v".repeat(100_000)]]));
         sim.until("a snapshot has the removal in it", |sim| sim.status(first).snapshot_index >= at);
-        sim.stop(first, Kill::Process);
+        sim.stop(first, KillMode::Process);
         sim.start(first);
         sim.run_for(Duration::from_secs(3));
         assert!(is_up(&sim, goes), "seed {seed}: who stays may need its vote");
-        sim.stop(first, Kill::Power);
+        sim.stop(first, KillMode::Power);
         sim.world.wire().heal_all();
         sim.until("who stays leads", |sim| sim.leader().is_some_and(|it| stay.contains(&it)));
         assert_eq!(sim.ask(stay[0], &["SET", "k", "v"]).0, ok(), "seed {seed}");
@@ -208,7 +208,7 @@ fn a_removal_known_from_a_snapshot_is_not_announced_until_the_other_members_know
 #[test]
 fn a_member_that_started_from_a_snapshot_notifies_a_removed_member() {
     let mut sim = Sim::with(1, 3, |_| (), |_, config| config.snapshot_log_bytes = 1, |_| ());
-    sim.stop(1, Kill::Process);
+    sim.stop(1, KillMode::Process);
     sim.until("another one leads", |sim| sim.leader().is_some());
     let leader = sim.leader().unwrap();
     remove(&mut sim, leader, 1);
@@ -217,7 +217,7 @@ fn a_member_that_started_from_a_snapshot_notifies_a_removed_member() {
         assert_eq!(sim.ask(leader, &["SET", "k", &"v".repeat(1000)]).0, ok());
     }
     sim.until("a snapshot has the removal in it", |sim| sim.status(stays).snapshot_index > at);
-    sim.stop(stays, Kill::Process);
+    sim.stop(stays, KillMode::Process);
     sim.start(stays);
     sim.cut_both_ways(leader, 1);
     sim.start(1);

@@ -9,12 +9,12 @@ use quorate_api::status::Role;
 use quorate_backup::archive::{Target, state_at};
 use quorate_node::{Config, Node};
 use quorate_sim::cluster::NodeSpec;
-use quorate_sim::fault::Moment;
+use quorate_sim::fault::TriggerPoint;
 use quorate_sim::shards::tags;
-use quorate_sim::world::{Chance, Kill};
+use quorate_sim::world::{KillMode, Random};
 
 use crate::healing::{in_zones, join, order};
-use crate::random::archive::place::{Place, schedule};
+use crate::random::archive::place::{FakeBucket, schedule};
 use crate::sim::{LONG, Sim, ok};
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -85,7 +85,7 @@ fn replaces_n3_after(fault: impl Fn(&mut Sim)) {
         fault(&mut sim);
         assert_eq!(voters(&sim), ["n1", "n2", "n4"], "{layout:?}");
         assert_eq!(sim.cluster.watch().most_voters(), 3, "{layout:?}");
-        sim.stop(2, Kill::Power);
+        sim.stop(2, KillMode::Power);
         expect_writes(&mut sim, layout);
     }
 }
@@ -108,7 +108,7 @@ fn a_voter_whose_disk_hangs_is_replaced() {
 
 fn restart_repeatedly(sim: &mut Sim, seconds_down: u32, seconds_up: u32) {
     for _ in 0..6 {
-        sim.stop(3, Kill::Process);
+        sim.stop(3, KillMode::Process);
         sim.run_for(seconds_down * SECOND);
         sim.start(3);
         sim.run_for(seconds_up * SECOND);
@@ -153,17 +153,17 @@ fn no_voter_is_replaced_if_all_voters_run_out_of_log_space() {
 fn three_voters_remain_and_writes_resume_whichever_disks_fill_up() {
     for (seed, layout) in (0..9).zip(LAYOUTS.into_iter().cycle()) {
         println!("seed {seed}");
-        let mut chance = Chance::new(seed, "full disks");
+        let mut random = Random::new(seed, "full disks");
         let mut sim = with_a_spare(layout);
         // The first seeds fill all voters' disks, and write only through n1.
         let is_fixed = seed < 3;
-        let full = Vec::from_iter((1..=3).filter(|_| is_fixed || !chance.one_in(3)));
+        let full = Vec::from_iter((1..=3).filter(|_| is_fixed || !random.one_in(3)));
         for &number in &full {
             sim.world.disk(sim.host(number)).fill(0);
-            let node = if is_fixed { 1 } else { chance.within(1..4) };
-            write_through(&mut sim, node, if is_fixed { 0 } else { chance.below(8) });
+            let node = if is_fixed { 1 } else { random.within(1..4) };
+            write_through(&mut sim, node, if is_fixed { 0 } else { random.below(8) });
         }
-        write_through(&mut sim, if is_fixed { 1 } else { chance.within(1..5) }, 40);
+        write_through(&mut sim, if is_fixed { 1 } else { random.within(1..5) }, 40);
         if let [only] = full[..] {
             assert!(!voters(&sim).contains(&format!("n{only}")), "{layout:?}: n{only} still votes");
         }
@@ -180,12 +180,12 @@ fn the_shards_keep_their_majority_if_the_spare_dies_when_it_gets_its_vote() {
         let mut sim = with_a_spare(layout);
         let (watch, deadline) = (sim.cluster.watch(), sim.world.now() + LONG);
         watch.take_moments();
-        sim.stop(3, Kill::Power);
-        while !watch.take_moments().iter().any(|(_, moment)| *moment == Moment::Promoted) {
+        sim.stop(3, KillMode::Power);
+        while !watch.take_moments().iter().any(|(_, moment)| *moment == TriggerPoint::Promoted) {
             let is_late = sim.world.run_until_or(deadline, || watch.has_moments());
             assert!(!is_late, "{layout:?}: the spare gets no vote");
         }
-        sim.stop(4, Kill::Power);
+        sim.stop(4, KillMode::Power);
         expect_writes(&mut sim, layout);
     }
 }
@@ -204,7 +204,7 @@ fn a_voter_is_replaced_if_its_snapshots_keep_failing_but_not_if_one_is_slow() {
                 config.snapshot_log_bytes = 64 * 1024;
             },
         );
-        sim.stop(3, Kill::Process);
+        sim.stop(3, KillMode::Process);
         let value = "v".repeat(32 * 1024);
         for write in 0..1024 {
             assert_eq!(sim.ask(1, &["SET", &format!("k{}", write % 256), &value]).0, ok());
@@ -217,7 +217,7 @@ fn a_voter_is_replaced_if_its_snapshots_keep_failing_but_not_if_one_is_slow() {
         for _ in 0..6 {
             sim.run_for(15 * SECOND);
             if restarts {
-                sim.stop(3, Kill::Process);
+                sim.stop(3, KillMode::Process);
                 sim.start(3);
             }
         }
@@ -227,7 +227,7 @@ fn a_voter_is_replaced_if_its_snapshots_keep_failing_but_not_if_one_is_slow() {
 
 #[test]
 fn while_the_only_archiver_has_a_full_disk_an_alarm_fires_and_a_restore_to_the_end_fails() {
-    let location = Place::default();
+    let location = FakeBucket::default();
     let destination = location.clone();
     let adjust = |spec: &NodeSpec, config: &mut Config| {
         config.pace.tick = Duration::from_millis(50);

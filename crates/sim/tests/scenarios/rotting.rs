@@ -18,9 +18,9 @@ const KEY: &[u8] = b"precious";
 
 /// The number of the node whose reads are currently corrupted, or 0 for none.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Rot(Arc<AtomicU64>);
+pub(crate) struct CorruptNode(Arc<AtomicU64>);
 
-impl Rot {
+impl CorruptNode {
     pub(crate) fn begin(&self, number: u64) {
         self.0.store(number, Ordering::Relaxed);
     }
@@ -31,20 +31,20 @@ impl Rot {
 }
 
 /// An engine factory whose engines can return corrupted data.
-pub(crate) struct Rotting {
+pub(crate) struct CorruptingFactory {
     inner: Arc<dyn EngineFactory>,
     number: u64,
-    rot: Rot,
+    rot: CorruptNode,
 }
 
-impl fmt::Debug for Rotting {
+impl fmt::Debug for CorruptingFactory {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "CorruptingFactory({})", self.number)
     }
 }
 
-impl Rotting {
-    pub(crate) fn new(inner: &Arc<dyn EngineFactory>, number: u64, rot: &Rot) -> Self {
+impl CorruptingFactory {
+    pub(crate) fn new(inner: &Arc<dyn EngineFactory>, number: u64, rot: &CorruptNode) -> Self {
         Self { inner: Arc::clone(inner), number, rot: rot.clone() }
     }
 
@@ -53,7 +53,7 @@ impl Rotting {
     }
 }
 
-impl EngineFactory for Rotting {
+impl EngineFactory for CorruptingFactory {
     fn kind(&self) -> EngineKind {
         self.inner.kind()
     }
@@ -79,7 +79,7 @@ impl EngineFactory for Rotting {
 struct CorruptingReader<T> {
     inner: T,
     number: u64,
-    rot: Rot,
+    rot: CorruptNode,
 }
 
 impl<T> CorruptingReader<T> {

@@ -12,7 +12,7 @@ use quorate_sim::resp::Frame;
 
 use crate::long::ENGINES;
 use crate::queues::Connection;
-use crate::sim::{Answer, Sim, is_not_applied, ok};
+use crate::sim::{Sim, TimedReply, is_not_applied, ok};
 
 const ROUND_TRIP: Duration = Duration::from_millis(40);
 /// The allowance for disk latency and the client's own connection, in round trips.
@@ -42,7 +42,7 @@ fn bulk(text: &str) -> Frame {
     Frame::Bulk(text.to_owned())
 }
 
-fn ask_lines(sim: &mut Sim, node: u64, lines: &[String]) -> Vec<Answer> {
+fn ask_lines(sim: &mut Sim, node: u64, lines: &[String]) -> Vec<TimedReply> {
     let words: Vec<Vec<&str>> = lines.iter().map(|line| line.split(' ').collect()).collect();
     sim.ask_all(node, &words.iter().map(Vec::as_slice).collect::<Vec<_>>())
 }
@@ -145,7 +145,7 @@ fn views_do_not_fill_a_small_memory_with_the_values_that_a_pipeline_replaces() {
 
 /// Blocks a client with `waits` on node `at`, and then sends `lines` to the same node. Returns the
 /// blocked client's reply with its delay since `lines` were sent, and the replies to `lines`.
-fn serve(sim: &mut Sim, at: u64, waits: &str, lines: &[&str]) -> (Answer, Vec<Frame>) {
+fn serve(sim: &mut Sim, at: u64, waits: &str, lines: &[&str]) -> (TimedReply, Vec<Frame>) {
     const PAUSE: Duration = Duration::from_millis(700);
     let waiting = sim.begin(at, &[&waits.split(' ').collect::<Vec<_>>()]);
     sim.run_for(PAUSE);

@@ -11,7 +11,7 @@ use quorate_api::shards::ShardId;
 use quorate_api::status::Role;
 use quorate_env::tasks::Task;
 use quorate_sim::cluster::NodeSpec;
-use quorate_sim::observe::Hashing;
+use quorate_sim::observe::HashFrequency;
 use quorate_sim::resp::Frame;
 use quorate_sim::shards::tags_of;
 
@@ -45,7 +45,7 @@ fn of_size(machines: u64) -> Sim {
         (config.scrub_every, config.io_threads) = (Duration::from_hours(24), 0);
         (config.segment_bytes, config.snapshot_log_bytes) = (16 << 20, 64 << 20);
     });
-    sim.cluster.watch().set_hashing(Hashing::Never);
+    sim.cluster.watch().set_hashing(HashFrequency::Never);
     assert!(matches!(order(&mut sim, "BALANCE"), Frame::Array(_)));
     for number in 4..=machines {
         join(&mut sim, number);

@@ -11,9 +11,9 @@ use quorate_env::tasks::{Job, Task};
 use quorate_env::{Clock, Env, Lane, Mono, Tasks};
 use quorate_sim::cluster::NodeSpec;
 use quorate_sim::resp::Frame;
-use quorate_sim::world::Kill;
+use quorate_sim::world::KillMode;
 
-use crate::sim::{Answer, Sim, is_not_applied, ok};
+use crate::sim::{Sim, TimedReply, is_not_applied, ok};
 
 /// How long a script's speculative execution takes on a worker thread.
 const TAKES: Duration = Duration::from_secs(4);
@@ -25,9 +25,9 @@ const COUNT: &str =
 const COUNT_SLOWLY: &str = "for i = 1, 3000000 do end return redis.call('INCR', KEYS[1])";
 
 /// A clock that advances with each reading, so that computation takes simulated time.
-struct Busy(Arc<dyn Clock>, AtomicU64);
+struct BusyClock(Arc<dyn Clock>, AtomicU64);
 
-impl Clock for Busy {
+impl Clock for BusyClock {
     fn now(&self) -> Mono {
         self.0.now() + Duration::from_micros(self.1.fetch_add(5, Ordering::Relaxed))
     }
@@ -75,7 +75,7 @@ impl Lane for SlowLane {
     }
 }
 
-fn frames(answers: Vec<Answer>) -> Vec<Frame> {
+fn frames(answers: Vec<TimedReply>) -> Vec<Frame> {
     answers.into_iter().map(|answer| answer.0).collect()
 }
 
@@ -125,7 +125,7 @@ fn scripts_that_lose_their_leader_are_applied_once_and_all_members_agree() {
 fn a_slow_script_blocks_writes_but_not_reads_and_is_not_rerun_if_its_leader_dies() {
     let look = |spec: &mut NodeSpec| {
         spec.env.tasks = Arc::new(SlowTasks(spec.env.clone()));
-        spec.env.clock = Arc::new(Busy(Arc::clone(&spec.env.clock), AtomicU64::new(0)));
+        spec.env.clock = Arc::new(BusyClock(Arc::clone(&spec.env.clock), AtomicU64::new(0)));
     };
     let mut sim = Sim::with(1, 3, look, |_, _| (), |_| ());
     let leader = sim.leader().unwrap();
@@ -139,7 +139,7 @@ fn a_slow_script_blocks_writes_but_not_reads_and_is_not_rerun_if_its_leader_dies
         assert_eq!(value, bulk("v"));
         assert!(took < SOON, "{took:?}");
     }
-    sim.stop(leader, Kill::Process);
+    sim.stop(leader, KillMode::Process);
     sim.until("another one leads", |sim| sim.leader().is_some());
     let answers = frames(sim.answers(script));
     assert!(is_not_applied(&answers[0]), "it may have ended the leader: {answers:?}");
@@ -171,7 +171,7 @@ fn a_large_library_is_compiled_on_a_worker_thread_once_per_leader() {
         (count, took > TAKES)
     };
     assert_eq!(count(&mut sim), (Frame::Int(1), false));
-    sim.stop(leader, Kill::Process);
+    sim.stop(leader, KillMode::Process);
     sim.until("another one leads", |sim| sim.leader().is_some());
     assert_eq!(count(&mut sim), (Frame::Int(2), true));
     assert_eq!(count(&mut sim), (Frame::Int(3), false));

@@ -7,22 +7,22 @@ use std::time::Duration;
 
 use quorate_node::Config;
 use quorate_sim::cluster::NodeSpec;
-use quorate_sim::world::Kill;
+use quorate_sim::world::KillMode;
 
-use crate::rotting::{Rot, Rotting};
+use crate::rotting::{CorruptNode, CorruptingFactory};
 use crate::sim::{Sim, ok};
 
 const EVERY: Duration = Duration::from_secs(4);
 
 /// Creates three nodes that scrub often, and a switch that corrupts the data of one node.
-fn sim() -> (Sim, Rot) {
-    let rot = Rot::default();
+fn sim() -> (Sim, CorruptNode) {
+    let rot = CorruptNode::default();
     let seen = rot.clone();
     let adjust = move |spec: &NodeSpec, config: &mut Config| {
         config.scrub_every = EVERY;
         config.entries_kept = 10_000;
         config.snapshot_log_bytes = 1 << 30;
-        config.cellar = Arc::new(Rotting::new(&config.cellar, spec.number, &seen));
+        config.cellar = Arc::new(CorruptingFactory::new(&config.cellar, spec.number, &seen));
     };
     let mut sim = Sim::with(1, 3, |_| (), adjust, |_| ());
     for step in 0..20 {
@@ -78,7 +78,7 @@ fn damage_in_a_log_that_nobody_reads_is_found_and_repaired_while_there_is_time()
     let (mut sim, _) = sim();
     let leader = sim.leader().unwrap();
     let (damaged, other) = (leader % 3 + 1, (leader + 1) % 3 + 1);
-    sim.stop(other, Kill::Process);
+    sim.stop(other, KillMode::Process);
     harm(&sim, damaged);
     sim.run_for(3 * EVERY);
     assert!(sim.world.is_up(sim.host(damaged)), "without it there would be no majority");

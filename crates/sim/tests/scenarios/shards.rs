@@ -8,7 +8,7 @@ use quorate_api::shards::ShardId;
 use quorate_api::{AdminRequest, Api as _};
 use quorate_sim::cluster::OPERATOR_PORT;
 use quorate_sim::resp::Frame;
-use quorate_sim::world::Kill;
+use quorate_sim::world::KillMode;
 
 use crate::healing::{in_zones, join, members, order};
 use crate::sim::{Sim, ok};
@@ -108,7 +108,7 @@ fn a_shard_removes_no_machine_that_its_leader_has_not_heard_of() {
 #[test]
 fn a_new_machine_does_not_wait_for_a_dead_one_before_it_joins_a_shard() {
     let mut sim = with_a_shard();
-    sim.stop(1, Kill::Power);
+    sim.stop(1, KillMode::Power);
     join(&mut sim, 4);
     let has_four = |sim: &Sim| members(sim).len() == 4;
     sim.until("it is in the root", has_four);
@@ -124,7 +124,7 @@ fn change_a_user_and_die() -> Sim {
     cut_off(&sim, SHARD, 3);
     let reply = sim.ask(3, &["ACL", "SETUSER", "new", "on"]).0;
     assert!(matches!(&reply, Frame::Error(text) if text.contains("shard 1")), "{reply:?}");
-    sim.stop(3, Kill::Power);
+    sim.stop(3, KillMode::Power);
     watch_for(&mut sim, 1);
     sim
 }

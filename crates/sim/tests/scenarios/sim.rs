@@ -16,29 +16,29 @@ use quorate_env::tasks::Task;
 use quorate_env::{Env, Stream};
 use quorate_node::{Config, Node};
 use quorate_sim::check::following;
-use quorate_sim::cluster::{Boot, Cluster, NodeSpec, Sizes};
+use quorate_sim::cluster::{BootFn, Cluster, LogThresholds, NodeSpec};
 use quorate_sim::member::boot_with;
 use quorate_sim::resp::{Frame, Reader, encode_request};
-use quorate_sim::world::{Ending, HostId, Recording, SimTime, World};
+use quorate_sim::world::{ExitReason, HostId, SimTime, TraceMode, World};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 /// The time limit for anything that must happen eventually.
 pub(crate) const LONG: Duration = Duration::from_secs(30);
 
 /// A reply, and how long it took.
-pub(crate) type Answer = (Frame, Duration);
+pub(crate) type TimedReply = (Frame, Duration);
 
 type Nodes = Rc<RefCell<BTreeMap<u64, Node>>>;
-type Book = Rc<RefCell<Vec<(Frame, SimTime)>>>;
+type ReplyLog = Rc<RefCell<Vec<(Frame, SimTime)>>>;
 
 /// A handle to commands that were sent, which collects their replies.
-pub(crate) struct Asked {
-    book: Book,
+pub(crate) struct PendingReplies {
+    book: ReplyLog,
     count: usize,
     began: SimTime,
 }
 
-impl Asked {
+impl PendingReplies {
     /// Expects only `count` replies.
     pub(crate) fn only(self, count: usize) -> Self {
         Self { count, ..self }
@@ -187,12 +187,12 @@ impl Sim {
             told.set(spec.shards);
             started(spec, node);
         };
-        let boot: Rc<Boot> = boot_with(look, adjust, watch);
+        let boot: Rc<BootFn> = boot_with(look, adjust, watch);
         let is_traced = std::env::var_os("QUORATE_TEST_TRACE").is_some();
-        let recording = if is_traced { Recording::Story } else { Recording::Digest };
+        let recording = if is_traced { TraceMode::Story } else { TraceMode::Digest };
         let mut world = World::new(seed, recording);
         let logs = is_traced.then(|| world.capture_logs());
-        let cluster = Cluster::new(&mut world, count, spares, boot, Sizes::default());
+        let cluster = Cluster::new(&mut world, count, spares, boot, LogThresholds::default());
         let client = world.add_host("client");
         Self { world, cluster, nodes, client, shards, group: ShardId::ROOT, _logs: logs }
     }
@@ -232,7 +232,7 @@ impl Sim {
         Some(*number)
     }
 
-    pub(crate) fn stop(&mut self, number: u64, how: quorate_sim::world::Kill) {
+    pub(crate) fn stop(&mut self, number: u64, how: quorate_sim::world::KillMode) {
         let host = self.host(number);
         self.world.kill(host, how);
         self.nodes.borrow_mut().remove(&number);
@@ -259,7 +259,7 @@ impl Sim {
         let until = self.world.now() + duration;
         while !self.world.run_until(until) {
             while let Some((host, ending)) = self.world.take_ending() {
-                if let Ending::Panicked(message) = ending {
+                if let ExitReason::Panicked(message) = ending {
                     panic!("{} panicked: {message}", self.world.name(host));
                 }
             }
@@ -279,19 +279,19 @@ impl Sim {
 
     /// Sends all `commands` to `addr` at once, on one connection, and returns the answers.
     #[track_caller]
-    pub(crate) fn ask_at(&mut self, addr: &str, commands: &[&[&str]]) -> Vec<Answer> {
+    pub(crate) fn ask_at(&mut self, addr: &str, commands: &[&[&str]]) -> Vec<TimedReply> {
         let asked = self.begin_at(self.client, addr, commands);
         self.answers(asked)
     }
 
     /// Sends `commands` to node `number` from a new client, without waiting for the replies.
-    pub(crate) fn begin(&mut self, number: u64, commands: &[&[&str]]) -> Asked {
+    pub(crate) fn begin(&mut self, number: u64, commands: &[&[&str]]) -> PendingReplies {
         let addr = self.cluster.addresses()[usize::try_from(number - 1).unwrap()].clone();
         self.begin_anywhere(&addr, commands)
     }
 
     /// Like `begin`, but sends to `addr`.
-    pub(crate) fn begin_anywhere(&mut self, addr: &str, commands: &[&[&str]]) -> Asked {
+    pub(crate) fn begin_anywhere(&mut self, addr: &str, commands: &[&[&str]]) -> PendingReplies {
         let client = self.world.add_host("another client");
         self.begin_at(client, addr, commands)
     }
@@ -302,7 +302,7 @@ impl Sim {
         number: u64,
         commands: &[&[&str]],
         pause: Duration,
-    ) -> Asked {
+    ) -> PendingReplies {
         let addr = self.cluster.addresses()[usize::try_from(number - 1).unwrap()].clone();
         let client = self.world.add_host("a client that takes its time");
         let (count, began) = (commands.len(), self.world.now());
@@ -312,7 +312,7 @@ impl Sim {
             bytes
         };
         let parts: Vec<Vec<u8>> = commands.iter().map(encode).collect();
-        let (book, now) = (Book::default(), self.world.clock());
+        let (book, now) = (ReplyLog::default(), self.world.clock());
         let heard = Rc::clone(&book);
         self.world.start(client, move |env| -> Task {
             Box::pin(async move {
@@ -325,14 +325,14 @@ impl Sim {
                 std::future::pending::<()>().await;
             })
         });
-        Asked { book, count, began }
+        PendingReplies { book, count, began }
     }
 
-    fn begin_at(&mut self, client: HostId, addr: &str, commands: &[&[&str]]) -> Asked {
+    fn begin_at(&mut self, client: HostId, addr: &str, commands: &[&[&str]]) -> PendingReplies {
         let (count, began) = (commands.len(), self.world.now());
         let mut bytes = Vec::new();
         commands.iter().for_each(|words| encode_request(words, &mut bytes));
-        let (book, now, addr) = (Book::default(), self.world.clock(), addr.to_owned());
+        let (book, now, addr) = (ReplyLog::default(), self.world.clock(), addr.to_owned());
         let heard = Rc::clone(&book);
         self.world.start(client, move |env| -> Task {
             Box::pin(async move {
@@ -341,12 +341,12 @@ impl Sim {
                 std::future::pending::<()>().await;
             })
         });
-        Asked { book, count, began }
+        PendingReplies { book, count, began }
     }
 
     #[track_caller]
-    pub(crate) fn answers(&mut self, asked: Asked) -> Vec<Answer> {
-        let Asked { book, count, began } = asked;
+    pub(crate) fn answers(&mut self, asked: PendingReplies) -> Vec<TimedReply> {
+        let PendingReplies { book, count, began } = asked;
         let limit = began + LONG;
         while book.borrow().len() < count {
             assert!(self.world.now() < limit, "no answer to what was asked at {began:?}");
@@ -403,13 +403,13 @@ impl Sim {
 
     /// Like `ask_at`, but sends to the client address of node `number`.
     #[track_caller]
-    pub(crate) fn ask_all(&mut self, number: u64, commands: &[&[&str]]) -> Vec<Answer> {
+    pub(crate) fn ask_all(&mut self, number: u64, commands: &[&[&str]]) -> Vec<TimedReply> {
         let addr = self.cluster.addresses()[usize::try_from(number - 1).unwrap()].clone();
         self.ask_at(&addr, commands)
     }
 
     #[track_caller]
-    pub(crate) fn ask(&mut self, number: u64, words: &[&str]) -> Answer {
+    pub(crate) fn ask(&mut self, number: u64, words: &[&str]) -> TimedReply {
         self.ask_all(number, &[words]).remove(0)
     }
 }

@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use quorate_engine::EngineKind;
 use quorate_sim::resp::Frame;
-use quorate_sim::world::Kill;
+use quorate_sim::world::KillMode;
 
-use crate::sim::{Asked, LONG, Sim, ok};
+use crate::sim::{LONG, PendingReplies, Sim, ok};
 
 /// The factor by which jobs on worker threads are slowed down.
 const SLOW: u32 = 4_000;
@@ -75,7 +75,7 @@ fn a_disk_stall_during_an_election_delays_commands_and_fails_none() {
         for node in &survivors[..stalled_disks] {
             sim.world.disk(sim.host(*node)).set_latency(STALL);
         }
-        sim.stop(leader, Kill::Process);
+        sim.stop(leader, KillMode::Process);
         let mut asked = Vec::new();
         for _ in 0..8 {
             sim.run_for(STALL / 10);
@@ -83,7 +83,7 @@ fn a_disk_stall_during_an_election_delays_commands_and_fails_none() {
                 survivors.map(|node| sim.begin(node, &[&["SET", "k", "v"], &["GET", "k"]])),
             );
         }
-        assert!(!asked.iter().any(Asked::is_answered), "seed {seed}");
+        assert!(!asked.iter().any(PendingReplies::is_answered), "seed {seed}");
         for node in survivors {
             sim.world.disk(sim.host(node)).set_latency(Duration::ZERO);
         }
@@ -160,7 +160,7 @@ fn a_large_write_right_after_a_start_waits_for_a_large_enough_segment() {
     for seed in 1..4 {
         let mut sim =
             Sim::with(seed, 1, |_| (), |_, config| config.segment_bytes = 64 * 1024, |_| ());
-        sim.stop(1, Kill::Process);
+        sim.stop(1, KillMode::Process);
         sim.world.disk(sim.host(1)).slow(80);
         sim.start(1);
         sim.until("it leads", |sim| sim.leader() == Some(1));

@@ -3,7 +3,7 @@
 
 use quorate_node::Config;
 use quorate_sim::cluster::NodeSpec;
-use quorate_sim::world::{HostId, Kill};
+use quorate_sim::world::{HostId, KillMode};
 
 use crate::sim::{Sim, ok};
 
@@ -15,7 +15,7 @@ fn one_needs_a_snapshot(harm: impl Fn(&Sim, HostId, &std::path::Path)) {
     let leader = sim.leader().unwrap();
     let behind = leader % 3 + 1;
     let had = sim.status(behind).applied + 1;
-    sim.stop(behind, Kill::Process);
+    sim.stop(behind, KillMode::Process);
     let value = "v".repeat(10_000);
     for _ in 0..40 {
         assert_eq!(sim.ask(leader, &["SET", "k", &value]).0, ok());

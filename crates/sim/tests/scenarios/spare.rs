@@ -5,7 +5,7 @@
 use std::time::Duration;
 
 use quorate_sim::resp::Frame;
-use quorate_sim::world::{Kill, Pause};
+use quorate_sim::world::{KillMode, Pause};
 
 use crate::sim::{Sim, ok};
 
@@ -126,7 +126,7 @@ fn the_leader_stays_and_answers_reads_while_all_disks_hang() {
 #[test]
 fn the_last_follower_answers_heartbeats_while_its_disk_hangs() {
     let (mut sim, leader, [stopped, _]) = busy(1);
-    sim.stop(stopped, Kill::Process);
+    sim.stop(stopped, KillMode::Process);
     write_alone(&mut sim, leader, 40);
     assert!(reads_go_on_while_disks_hang(sim, leader));
 }

@@ -15,7 +15,7 @@ use quorate_api::{AdminReply, Answer, Api as _, Error, OwnedCall, Reply};
 use quorate_engine::EngineKind;
 use quorate_node::Node;
 use quorate_node::shards::{Layout, NodeShardingRole, ShardSplitPhase, SplitDecision};
-use quorate_sim::world::Kill;
+use quorate_sim::world::KillMode;
 
 use crate::sim::{LONG, Sim, ok};
 
@@ -254,7 +254,7 @@ fn a_split_ends_whenever_the_power_of_all_machines_fails() {
         let mut sim = with_keys(seed as u64, 3, engine, parent.0);
         plan(&mut sim, parent);
         keep_writing(&mut sim, parent, seed);
-        (1..=3).for_each(|number| sim.stop(number, Kill::Power));
+        (1..=3).for_each(|number| sim.stop(number, KillMode::Power));
         (1..=3).for_each(|number| sim.start(number));
         comes_to_rest_with(&mut sim, parent.0 + 1);
     }
@@ -288,10 +288,10 @@ fn a_machine_that_dies_at_the_split_does_not_block_the_child_and_forks_later() {
         let mut sim = with_keys(dead, 3, engine, 1);
         plan(&mut sim, FIRST);
         right_when(&mut sim, "SPLIT", |sim| is_made(sim, FIRST));
-        sim.stop(dead, Kill::Power);
+        sim.stop(dead, KillMode::Power);
         comes_to_rest_with(&mut sim, 2);
         sim.start(dead);
-        sim.stop(dead % 3 + 1, Kill::Power);
+        sim.stop(dead % 3 + 1, KillMode::Power);
         sim.run_for(Duration::from_secs(3));
         comes_to_rest_with(&mut sim, 2);
         assert_eq!(ask(&mut sim, SECOND, &["SET", MOVES, "new"]), Ok(Reply::Ok));
@@ -302,7 +302,7 @@ fn a_machine_that_dies_at_the_split_does_not_block_the_child_and_forks_later() {
 fn a_plan_is_cancelled_and_the_next_one_has_the_same_child() {
     for parent in [ROOT, FIRST] {
         let mut sim = with_keys(3, 3, EngineKind::Memory, parent.0);
-        sim.stop(3, Kill::Power);
+        sim.stop(3, KillMode::Power);
         plan(&mut sim, parent);
         let child = ShardId(parent.0 + 1);
         let learners =
@@ -311,7 +311,7 @@ fn a_plan_is_cancelled_and_the_next_one_has_the_same_child() {
         sim.run_for(Duration::from_secs(1));
         assert!(!is_made(&sim, parent), "a learner is missing");
         // n2 still has its learner for this plan when it learns of the next plan.
-        sim.stop(2, Kill::Power);
+        sim.stop(2, KillMode::Power);
         sim.start(3);
         sim.run_for(Duration::from_secs(3));
         change_layout(&mut sim, |layout| layout.wish = SplitDecision::Cancel);

@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use quorate_engine::EngineKind;
 use quorate_sim::resp::Frame;
-use quorate_sim::world::Kill;
+use quorate_sim::world::KillMode;
 
 use crate::long::{ENGINES, SOON, TAKES, slow_sim};
-use crate::sim::{Asked, Sim, is_not_applied, ok};
+use crate::sim::{PendingReplies, Sim, is_not_applied, ok};
 
 const COUNT: i64 = 9000;
 const STORE: &[&str] = &["SUNIONSTORE", "to", "s"];
@@ -30,12 +30,12 @@ fn fill(sim: &mut Sim, leader: u64) {
 }
 
 /// Sends `commands` when the node knows that the set is large.
-fn begin(sim: &mut Sim, number: u64, commands: &[&[&str]]) -> Asked {
+fn begin(sim: &mut Sim, number: u64, commands: &[&[&str]]) -> PendingReplies {
     assert!(matches!(sim.ask(number, &["SCARD", "s"]).0, Frame::Int(COUNT..)));
     sim.begin(number, commands)
 }
 
-fn frames(sim: &mut Sim, asked: Asked) -> Vec<Frame> {
+fn frames(sim: &mut Sim, asked: PendingReplies) -> Vec<Frame> {
     sim.answers(asked).into_iter().map(|answer| answer.0).collect()
 }
 
@@ -105,7 +105,7 @@ fn a_store_through_a_follower_continues_under_the_next_leader() {
         let (mut sim, leader, follower) = filled(engine);
         let store = begin(&mut sim, follower, &[STORE]);
         until_pieces(&mut sim, follower, 2);
-        sim.stop(leader, Kill::Process);
+        sim.stop(leader, KillMode::Process);
         let (answer, took) = sim.answers(store).remove(0);
         assert_eq!(answer, Frame::Int(COUNT));
         assert!(took < 2 * TAKES, "{engine:?}: it began anew");
@@ -124,7 +124,7 @@ fn a_store_whose_node_is_cut_off_is_not_applied_and_its_pieces_are_removed() {
     (1..=3).filter(|other| *other != leader).for_each(|other| sim.cut_both_ways(leader, other));
     let answer = frames(&mut sim, store).remove(0);
     assert!(is_not_applied(&answer), "{answer:?}");
-    sim.stop(leader, Kill::Process);
+    sim.stop(leader, KillMode::Process);
     assert_stored(&mut sim, follower, 0);
     let has_pieces = |sim: &Sim| sim.status(follower).engine_payload_bytes > before + 10_000;
     assert!(has_pieces(&sim));
@@ -182,7 +182,7 @@ fn a_store_is_staged_even_if_only_the_disk_knows_that_its_source_is_large() {
     while sim.status(follower).engine_flushes < flushes + 2 {
         assert_eq!(sim.ask(leader, &["SET", "k", &"v".repeat(4000)]).0, ok());
     }
-    sim.stop(follower, Kill::Process);
+    sim.stop(follower, KillMode::Process);
     sim.start(follower);
     sim.until("it is back", |sim| sim.statuses().len() == 3);
     assert_eq!(sim.ask(follower, &["SET", "k", "v"]).0, ok());

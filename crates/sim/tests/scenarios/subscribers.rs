@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use quorate_api::shards::ShardId;
 use quorate_sim::resp::Frame;
-use quorate_sim::world::Kill;
+use quorate_sim::world::KillMode;
 
 use crate::healing::{in_zones, join, members};
-use crate::sim::{Asked, Sim, ok};
+use crate::sim::{PendingReplies, Sim, ok};
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -19,7 +19,7 @@ fn with_events(more: u64) -> Sim {
     sim
 }
 
-pub(crate) fn subscribe(sim: &mut Sim, number: u64, channel: &str) -> Asked {
+pub(crate) fn subscribe(sim: &mut Sim, number: u64, channel: &str) -> PendingReplies {
     let asked = sim.begin(number, &[&["SUBSCRIBE", channel]]);
     while !asked.is_answered() {
         sim.run_for(Duration::from_micros(200));
@@ -28,7 +28,7 @@ pub(crate) fn subscribe(sim: &mut Sim, number: u64, channel: &str) -> Asked {
 }
 
 /// The payloads of the messages so far.
-pub(crate) fn heard(asked: &Asked) -> Vec<String> {
+pub(crate) fn heard(asked: &PendingReplies) -> Vec<String> {
     let payload = |frame| match frame {
         Frame::Array(mut parts) => parts.pop(),
         _ => None,
@@ -116,14 +116,14 @@ fn an_idle_machine_without_a_vote_sends_no_more_among_many_than_among_few() {
 fn machines_without_a_vote_soon_notice_each_others_silent_death_and_return() {
     let mut sim = with_learners(6);
     let is_alive = |sim: &Sim| sim.status(4).members.iter().any(|it| it.id == "n5" && it.alive);
-    sim.stop(5, Kill::Power);
+    sim.stop(5, KillMode::Power);
     sim.run_for(6 * SECOND);
     assert!(!is_alive(&sim));
     sim.start(5);
     sim.until("it is back", is_alive);
     sim.run_for(10 * SECOND);
     // This restart is too short for the leader to notice.
-    sim.stop(5, Kill::Power);
+    sim.stop(5, KillMode::Power);
     sim.start(5);
     sim.run_for(3 * SECOND);
     for (from, to) in [(4, 5), (5, 4)] {

@@ -6,7 +6,7 @@ use std::time::Duration;
 use quorate_api::status::Role;
 use quorate_node::{Config, JoinMode};
 use quorate_sim::cluster::{NodeSpec, OPERATOR_PORT};
-use quorate_sim::world::Kill;
+use quorate_sim::world::KillMode;
 
 use crate::sim::{Sim, ok};
 
@@ -51,7 +51,7 @@ fn a_leader_that_learns_that_it_has_no_vote_any_more_hands_over() {
         let addr = format!("n{keeps}:{OPERATOR_PORT}");
         sim.say_at(&addr, &["DEMOTE", &format!("n{loses}")]);
         sim.run_for(Duration::from_millis(50));
-        sim.stop(keeps, Kill::Power);
+        sim.stop(keeps, KillMode::Power);
         sim.world.wire().heal_all();
         sim.start(keeps);
         sim.run_for(Duration::from_secs(5));
@@ -89,7 +89,7 @@ fn a_replaced_voter_stops_once_the_remaining_members_have_stored_the_change_dura
         sim.say_at(&addr, &["JOIN", "n3", "n3:7000", &format!("n{goes}")]);
         sim.until("who was replaced stops by itself", |sim| !sim.world.is_up(sim.host(goes)));
         for number in [stays, 3] {
-            sim.stop(number, Kill::Power);
+            sim.stop(number, KillMode::Power);
         }
         for number in [stays, 3] {
             sim.start(number);

@@ -9,10 +9,10 @@ use std::time::Duration;
 use quorate::recover::{recover, take_over};
 use quorate_env::tasks::Task;
 use quorate_node::{Config, JoinMode, Secret};
-use quorate_sim::client::operator::Leaving;
+use quorate_sim::client::operator::RemovalReason;
 use quorate_sim::cluster::NodeSpec;
 use quorate_sim::resp::Frame;
-use quorate_sim::world::{Kill, Pause};
+use quorate_sim::world::{KillMode, Pause};
 
 use crate::healing::{members, order};
 use crate::sim::{Sim, ok};
@@ -52,12 +52,12 @@ fn regions(
 }
 
 fn stop_all(sim: &mut Sim, numbers: &[u64]) {
-    numbers.iter().for_each(|number| sim.stop(*number, Kill::Power));
+    numbers.iter().for_each(|number| sim.stop(*number, KillMode::Power));
 }
 
 /// Recovers node `number` as a new cluster with its previous settings, and waits until it leads.
 pub(crate) fn promote(sim: &mut Sim, number: u64, takes_over: bool) {
-    sim.stop(number, Kill::Process);
+    sim.stop(number, KillMode::Process);
     let (host, is_done) = (sim.host(number), Rc::new(Cell::new(false)));
     let done = Rc::clone(&is_done);
     sim.world.start(host, move |env| -> Task {
@@ -159,7 +159,7 @@ fn old_members_are_found_by_a_member_that_has_joined_since_and_another_learner_c
     sim.run_for(5 * SECOND);
     assert!(sim.status(5).trouble.is_some_and(|text| text.contains("taken over")));
     let host = sim.host(5);
-    sim.cluster.removed(&mut sim.world, host, Leaving::Replaced);
+    sim.cluster.removed(&mut sim.world, host, RemovalReason::Replaced);
     sim.until("it has joined", |sim| members(sim).len() == 2);
     assert_serves_soon(&mut sim, 5);
     cut(&sim, 4, &OLD);
@@ -193,7 +193,7 @@ fn a_second_take_over_stops_both_earlier_clusters() {
     stop_all(&mut sim, &OLD);
     promote(&mut sim, 4, true);
     let host = sim.host(3);
-    sim.cluster.removed(&mut sim.world, host, Leaving::Replaced);
+    sim.cluster.removed(&mut sim.world, host, RemovalReason::Replaced);
     sim.until("it has joined", |sim| members(sim).len() == 2);
     assert_serves_soon(&mut sim, 3);
     stop_all(&mut sim, &[4]);

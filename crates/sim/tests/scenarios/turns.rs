@@ -4,7 +4,7 @@
 
 use quorate_api::command::{self, Flags};
 use quorate_engine::EngineKind;
-use quorate_sim::observe::Hashing;
+use quorate_sim::observe::HashFrequency;
 use quorate_sim::resp::Frame;
 
 use crate::sim::{Sim, ok};
@@ -20,7 +20,7 @@ const MEDIUM: usize = 2_500;
 const REPEATED: usize = 20;
 const LAST_BYTE: &str = "4194303";
 
-/// The most expensive call of each command. `$` marks the keys of [`Data`].
+/// The most expensive call of each command. `$` marks the keys of [`Fixture`].
 const CALLS: &str = "
     GET $b; SET $b x NX GET; SETNX $b x; SETEX $b 99 x; PSETEX $b 99999 x; GETSET $b x; GETDEL $b
     GETEX $b EX 9999; MGET $b $b; MSET $b x; MSETNX $b x; APPEND $b x; STRLEN $b
@@ -107,10 +107,10 @@ fn library() -> String {
     )
 }
 
-type Words = Vec<String>;
+type CommandArgs = Vec<String>;
 
 #[derive(Clone, Copy, Debug, PartialEq)]
-enum Way {
+enum CallMode {
     Alone,
     InTransaction,
     InAScript,
@@ -120,21 +120,21 @@ enum Way {
     InAPipeline,
 }
 
-const WAYS: [Way; 7] = [
-    Way::Alone,
-    Way::InTransaction,
-    Way::InAScript,
-    Way::BehindARename,
-    Way::BeforeAScript,
-    Way::RepeatedInTransaction,
-    Way::InAPipeline,
+const WAYS: [CallMode; 7] = [
+    CallMode::Alone,
+    CallMode::InTransaction,
+    CallMode::InAScript,
+    CallMode::BehindARename,
+    CallMode::BeforeAScript,
+    CallMode::RepeatedInTransaction,
+    CallMode::InAPipeline,
 ];
 
 fn calls() -> impl Iterator<Item = &'static str> {
     CALLS.split([';', '\n']).map(str::trim).filter(|call| !call.is_empty())
 }
 
-fn words(line: &str) -> Words {
+fn words(line: &str) -> CommandArgs {
     let expand = |word: &str| match word {
         "LOOP" => LOOP.to_owned(),
         "LIBRARY" => library(),
@@ -145,14 +145,14 @@ fn words(line: &str) -> Words {
     line.split(' ').map(expand).collect()
 }
 
-fn texts(commands: &[Words]) -> Vec<Vec<&str>> {
+fn texts(commands: &[CommandArgs]) -> Vec<Vec<&str>> {
     commands.iter().map(|words| words.iter().map(String::as_str).collect()).collect()
 }
 
 /// One node with keys of every type: `$l` is `l40000` or `l2500`.
-struct Data(Sim);
+struct Fixture(Sim);
 
-impl Data {
+impl Fixture {
     fn new(engine: EngineKind) -> Self {
         let adjust = |_: &_, config: &mut quorate_node::Config| {
             // Snapshots and scrubs of this much would take most of the test's time.
@@ -160,18 +160,18 @@ impl Data {
             config.scrub_every = std::time::Duration::from_secs(86_400);
         };
         let sim = Sim::with(1, 1, move |spec| spec.engine = engine, adjust, |_| ());
-        sim.cluster.watch().set_hashing(Hashing::Never);
+        sim.cluster.watch().set_hashing(HashFrequency::Never);
         Self(sim)
     }
 
-    fn send(&mut self, commands: &[Words]) -> Vec<Frame> {
+    fn send(&mut self, commands: &[CommandArgs]) -> Vec<Frame> {
         let commands = texts(commands);
         let commands = Vec::from_iter(commands.iter().map(Vec::as_slice));
         self.0.ask_all(1, &commands).into_iter().map(|(frame, _)| frame).collect()
     }
 
     /// Executes commands with replies disabled, because the replies are too large for this client.
-    fn send_unheard(&mut self, commands: Vec<Words>) {
+    fn send_unheard(&mut self, commands: Vec<CommandArgs>) {
         let all = [vec![words("CLIENT REPLY OFF")], commands, vec![words("CLIENT REPLY ON")]];
         let all = [all.concat(), vec![words("SET t 2")]].concat();
         let asked = self.0.begin(1, &Vec::from_iter(texts(&all).iter().map(Vec::as_slice)));
@@ -241,8 +241,8 @@ impl Data {
 
     /// Returns the most excess work in any event loop iteration while `call` is executed in this
     /// `way`.
-    fn excess(&mut self, call: &str, way: Way) -> u64 {
-        let size = if matches!(way, Way::RepeatedInTransaction | Way::InAPipeline) {
+    fn excess(&mut self, call: &str, way: CallMode) -> u64 {
+        let size = if matches!(way, CallMode::RepeatedInTransaction | CallMode::InAPipeline) {
             MEDIUM
         } else {
             LARGE
@@ -259,13 +259,14 @@ impl Data {
             self.send(&[words("FT.CREATE i SCHEMA g TAG")]);
         }
         // RENAME does not move versioned keys.
-        let prefix = if way == Way::BehindARename && kinds != ['v'] { "renamed:" } else { "" };
+        let prefix = if way == CallMode::BehindARename && kinds != ['v'] { "renamed:" } else { "" };
         let name = |line: String, kind| {
             line.replace(&format!("${kind}"), &format!("{prefix}{kind}{size}"))
         };
         let line = kinds.iter().fold(call.to_owned(), name);
         let (one, write) = (words(&line), words("SET t 1"));
-        let multi = |inner: Vec<Words>| [vec![words("MULTI")], inner, vec![words("EXEC")]].concat();
+        let multi =
+            |inner: Vec<CommandArgs>| [vec![words("MULTI")], inner, vec![words("EXEC")]].concat();
         let rename = |pattern: &str| {
             Vec::from_iter(
                 kinds.iter().map(|it| words(&pattern.replace('#', &format!("{it}{size}")))),
@@ -273,19 +274,21 @@ impl Data {
         };
         let script = |text: &str| vec!["EVAL".to_owned(), text.to_owned(), "0".to_owned()];
         let commands = match way {
-            Way::Alone => vec![one],
-            Way::InTransaction => multi(vec![write, one]),
-            Way::InAScript => vec![[script("redis.call(unpack(ARGV)) return 1"), one].concat()],
-            Way::BehindARename => {
+            CallMode::Alone => vec![one],
+            CallMode::InTransaction => multi(vec![write, one]),
+            CallMode::InAScript => {
+                vec![[script("redis.call(unpack(ARGV)) return 1"), one].concat()]
+            }
+            CallMode::BehindARename => {
                 let (away, back) = (rename("RENAME # renamed:#"), rename("RENAME renamed:# #"));
                 multi([vec![write], away, vec![one], back].concat())
             }
-            Way::BeforeAScript => [multi(vec![write, one]), vec![script("return 1")]].concat(),
-            Way::RepeatedInTransaction => multi(vec![vec![write, one]; REPEATED].concat()),
-            Way::InAPipeline => vec![vec![write, one]; REPEATED].concat(),
+            CallMode::BeforeAScript => [multi(vec![write, one]), vec![script("return 1")]].concat(),
+            CallMode::RepeatedInTransaction => multi(vec![vec![write, one]; REPEATED].concat()),
+            CallMode::InAPipeline => vec![vec![write, one]; REPEATED].concat(),
         };
         self.0.cluster.watch().take_most_excess();
-        if way == Way::InAScript {
+        if way == CallMode::InAScript {
             // A call that is an error would prove nothing.
             let reply = self.send(&commands).remove(0);
             let is_barred = matches!(&reply, Frame::Error(text) if text.contains("from script"));
@@ -304,8 +307,8 @@ fn every_data_command_has_a_test_call() {
     assert_eq!(Vec::from_iter(rows.map(|spec| spec.name).filter(is_missing)), [""; 0]);
 }
 
-fn no_command_holds_the_loop(engine: EngineKind, ways: &[Way]) {
-    let mut data = Data::new(engine);
+fn no_command_holds_the_loop(engine: EngineKind, ways: &[CallMode]) {
+    let mut data = Fixture::new(engine);
     let mut held = Vec::new();
     let is_long = std::env::var_os("QUORATE_TEST_ALL").is_some();
     for (number, call) in calls().enumerate() {
@@ -329,7 +332,10 @@ fn no_command_blocks_the_event_loop_with_the_memory_engine() {
 #[test]
 fn no_command_blocks_the_event_loop_with_the_disk_engine() {
     // Each flush of the simulator's engine writes all of the state.
-    no_command_holds_the_loop(EngineKind::Disk, &[Way::Alone, Way::InAScript, Way::BehindARename]);
+    no_command_holds_the_loop(
+        EngineKind::Disk,
+        &[CallMode::Alone, CallMode::InAScript, CallMode::BehindARename],
+    );
 }
 
 #[cfg(feature = "planted-bugs")]
@@ -337,14 +343,14 @@ fn no_command_blocks_the_event_loop_with_the_disk_engine() {
 fn entries_and_scripts_without_a_budget_are_found() {
     use quorate_consensus::planted::{PlantedBug, plant};
 
-    let mut data = Data::new(EngineKind::Memory);
+    let mut data = Fixture::new(EngineKind::Memory);
     plant(Some(PlantedBug::NoBudget));
     let cases = [
-        ("SINTERCARD 2 $s $s", Way::InTransaction),
-        ("LREM $l 0 none", Way::BehindARename),
-        ("ZUNIONSTORE to 1 $z", Way::BeforeAScript),
-        ("EVAL LOOP 1 $s", Way::Alone),
-        ("BITCOUNT $b", Way::RepeatedInTransaction),
+        ("SINTERCARD 2 $s $s", CallMode::InTransaction),
+        ("LREM $l 0 none", CallMode::BehindARename),
+        ("ZUNIONSTORE to 1 $z", CallMode::BeforeAScript),
+        ("EVAL LOOP 1 $s", CallMode::Alone),
+        ("BITCOUNT $b", CallMode::RepeatedInTransaction),
     ];
     let found = cases.map(|(call, way)| data.excess(call, way) > EXCESS_MAX);
     plant(None);
@@ -419,7 +425,7 @@ fn a_member_that_catches_up_on_many_costly_entries_yields_between_them() {
 #[test]
 fn a_short_log_of_much_work_is_not_left_for_the_next_start_to_replay() {
     let adjust = |_: &_, config: &mut quorate_node::Config| config.snapshot_log_bytes = 1 << 20;
-    let mut data = Data(Sim::with(1, 1, |_| (), adjust, |_| ()));
+    let mut data = Fixture(Sim::with(1, 1, |_| (), adjust, |_| ()));
     data.restore('l', LARGE);
     let before = data.0.status(1).snapshots_made;
     data.send(&vec![words(&format!("LREM l{LARGE} 0 none")); 10]);

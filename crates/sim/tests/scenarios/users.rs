@@ -9,7 +9,7 @@ use quorate_engine::EngineKind;
 use quorate_env::Env;
 use quorate_env::tasks::Task;
 use quorate_sim::resp::Frame;
-use quorate_sim::world::Kill;
+use quorate_sim::world::KillMode;
 
 use crate::long::bulk;
 use crate::queues::Connection;
@@ -108,13 +108,13 @@ fn each_node_alone_requires_a_password_that_was_acknowledged_just_before_a_power
         let mut sim = Sim::of_three(seed, engine, shards, |_, _| ());
         assert_eq!(sim.ask(1, &["SET", "secret", "v"]).0, ok());
         assert_eq!(sim.ask(seed % 3 + 1, SET_PASSWORD).0, ok());
-        (1..=3).for_each(|number| sim.stop(number, Kill::Power));
+        (1..=3).for_each(|number| sim.stop(number, KillMode::Power));
         for number in 1..=3 {
             sim.start(number);
             sim.run_for(Duration::from_secs(2));
             let (reply, _) = sim.ask_all(number, &[&["READONLY"], GET]).remove(1);
             assert!(is_no_auth(&reply), "seed {seed}, node {number}: {reply:?}");
-            sim.stop(number, Kill::Power);
+            sim.stop(number, KillMode::Power);
         }
     }
 }

@@ -15,9 +15,9 @@ use quorate_api::{Api, Error};
 use quorate_engine::EngineKind;
 use quorate_node::{Config, Formats};
 use quorate_sim::cluster::NodeSpec;
-use quorate_sim::observe::Hashing;
+use quorate_sim::observe::HashFrequency;
 use quorate_sim::resp::Frame;
-use quorate_sim::world::{Kill, Pause};
+use quorate_sim::world::{KillMode, Pause};
 
 use crate::sim::{LONG, Sim, ok};
 
@@ -30,7 +30,7 @@ fn cluster(nodes: u64, engine: EngineKind, adjust: impl Fn(&mut Config) + 'stati
         adjust(config);
     };
     let sim = Sim::with(1, nodes, move |spec| spec.engine = engine, adjust, |_| ());
-    sim.cluster.watch().set_hashing(Hashing::Never);
+    sim.cluster.watch().set_hashing(HashFrequency::Never);
     sim
 }
 
@@ -76,20 +76,23 @@ impl Sim {
     }
 }
 
-struct Woken(AtomicBool);
+struct WakeFlag(AtomicBool);
 
-impl Wake for Woken {
+impl Wake for WakeFlag {
     fn wake(self: Arc<Self>) {
         self.0.store(true, Ordering::Relaxed);
     }
 }
 
 /// A stream that is polled only after it was woken, so that a lost wake-up shows.
-pub(crate) struct Consumer(Box<dyn WatchStream>, Arc<Woken>);
+pub(crate) struct Consumer(Box<dyn WatchStream>, Arc<WakeFlag>);
 
 impl Consumer {
     fn under(sim: &Sim, number: u64, acl_version: AclVersion) -> Self {
-        Self(sim.node(number).watch(acl_version).unwrap(), Arc::new(Woken(AtomicBool::new(true))))
+        Self(
+            sim.node(number).watch(acl_version).unwrap(),
+            Arc::new(WakeFlag(AtomicBool::new(true))),
+        )
     }
 
     /// Watches all keys from now on.
@@ -203,7 +206,7 @@ fn the_no_leader_notice_is_sent_once_after_three_seconds_and_not_in_an_election(
     let mut consumer = Consumer::of_all(&mut sim, follower);
     sim.world.pause(sim.host(follower), 5 * SECOND, Pause::Process);
     assert_eq!(consumer.within(&mut sim, 6 * SECOND), None);
-    sim.stop(leader, Kill::Process);
+    sim.stop(leader, KillMode::Process);
     assert_eq!(consumer.within(&mut sim, 6 * SECOND), None);
     sim.isolate(follower);
     assert_eq!(consumer.within(&mut sim, Duration::from_millis(2800)), None);
@@ -302,7 +305,7 @@ fn a_lease_ends_after_its_ttl_whatever_happens_to_the_leader() {
         11.0..12.5,
         life_of_a_lease(10, |sim, it| sim.world.jump_clock(sim.host(it), 3_600_000)),
     );
-    within(11.0..14.0, life_of_a_lease(10, |sim, it| sim.stop(it, Kill::Process)));
+    within(11.0..14.0, life_of_a_lease(10, |sim, it| sim.stop(it, KillMode::Process)));
     let pause = |sim: &mut Sim, it| sim.world.pause(sim.host(it), 4 * SECOND, Pause::Process);
     within(11.0..14.0, life_of_a_lease(10, pause));
     let outage = |sim: &mut Sim, _| {

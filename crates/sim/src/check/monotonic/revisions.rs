@@ -7,7 +7,7 @@ use super::{SessionKey, who};
 use crate::check::violation::Violation;
 use crate::check::writers::Writers;
 use crate::history::{Command, History, Key, Operation, Reply, Value};
-use crate::shards::Order;
+use crate::shards::OrderingScope;
 
 /// The revision at which each value of each key was written, as far as replies reveal it.
 #[derive(Default)]
@@ -58,7 +58,7 @@ impl<'a> Revisions<'a> {
 /// Compares each read with the highest revision that its session had received.
 pub(super) fn check(history: &History, writers: &Writers<'_>) -> Vec<Violation> {
     let revisions = Revisions::new(history);
-    let mut floors: BTreeMap<(SessionKey, Order), (u64, &Operation)> = BTreeMap::new();
+    let mut floors: BTreeMap<(SessionKey, OrderingScope), (u64, &Operation)> = BTreeMap::new();
     let mut violations = Vec::new();
     for operation in &history.operations {
         for (command, reply) in operation.answered() {

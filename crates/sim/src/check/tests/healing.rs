@@ -4,13 +4,13 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crate::check::live::{self, Healing};
-use crate::check::votes::{self, Due};
+use crate::check::live::{self, RecoveryTimes};
+use crate::check::votes::{self, ExpectedRole};
 use crate::check::{panics, quiet, removed};
 use crate::client::operator::Request;
 use crate::client::probe::Progress;
-use crate::history::{Asker, Command, History, Outcome, Reply};
-use crate::world::{Ending, SimTime};
+use crate::history::{ClientId, Command, History, Outcome, Reply};
+use crate::world::{ExitReason, SimTime};
 
 const ASKED: SimTime = SimTime(1_000);
 
@@ -19,7 +19,7 @@ fn after(time: Duration) -> SimTime {
 }
 
 fn judged(progress: Progress, order: Option<&Request>) -> usize {
-    let healing = Healing::new(ASKED, progress, None);
+    let healing = RecoveryTimes::new(ASKED, progress, None);
     live::check(healing, progress, order).len()
 }
 
@@ -51,7 +51,7 @@ fn recovery_time_counts_only_writes_sent_after_the_faults() {
     let mut write = |called, returned| {
         let id = history.call(
             SimTime(called),
-            Asker::default(),
+            ClientId::default(),
             vec![Command::Set("x".into(), "a".into())],
         );
         history.finish(SimTime(returned), id, Outcome::Done(vec![Reply::Ok]));
@@ -68,7 +68,10 @@ fn member_that_does_not_regain_its_vote_is_found() {
     let members = |votes: &[(&str, bool)]| -> BTreeMap<String, bool> {
         votes.iter().map(|(name, votes)| ((*name).to_owned(), *votes)).collect()
     };
-    let due = BTreeMap::from([("n1".to_owned(), Due::Vote), ("n2".to_owned(), Due::None)]);
+    let due = BTreeMap::from([
+        ("n1".to_owned(), ExpectedRole::Vote),
+        ("n2".to_owned(), ExpectedRole::None),
+    ]);
     assert_eq!(votes::check(&due, &members(&[("n1", true), ("n2", false)])), None);
     assert!(votes::check(&due, &members(&[("n1", false), ("n2", false)])).is_some(), "lost");
     assert!(votes::check(&due, &members(&[("n1", true), ("n2", true)])).is_some(), "was taken");
@@ -79,7 +82,7 @@ fn member_that_does_not_regain_its_vote_is_found() {
     let many: Vec<String> = (2..9).map(|number| format!("n{number}")).collect();
     let mut full: Vec<(&str, bool)> = many.iter().map(|name| (name.as_str(), true)).collect();
     full.push(("n1", false));
-    let due = BTreeMap::from([("n1".to_owned(), Due::Vote)]);
+    let due = BTreeMap::from([("n1".to_owned(), ExpectedRole::Vote)]);
     assert_eq!(votes::check(&due, &members(&full)), None);
 }
 
@@ -87,8 +90,8 @@ fn member_that_does_not_regain_its_vote_is_found() {
 fn running_removed_node_panic_and_busy_loop_are_found() {
     assert!(removed::check([]).is_empty());
     assert_eq!(removed::check(["n1".to_owned(), "n2".to_owned()]).len(), 2);
-    assert_eq!(panics::check("n1", &Ending::Exited), None);
-    assert!(panics::check("n1", &Ending::Panicked("index".to_owned())).is_some());
+    assert_eq!(panics::check("n1", &ExitReason::Exited), None);
+    assert!(panics::check("n1", &ExitReason::Panicked("index".to_owned())).is_some());
     assert_eq!(quiet::check(false), None);
     assert!(quiet::check(true).is_some());
 }

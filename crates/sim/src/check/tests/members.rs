@@ -4,10 +4,10 @@
 use quorate_consensus::observer::AppendedEntry;
 use quorate_consensus::{Index, NodeId, Term};
 
-use crate::check::completeness::Committed;
+use crate::check::completeness::CommittedLog;
 use crate::check::election::Elections;
 use crate::check::log_matching::Logs;
-use crate::check::machine::{Machines, State};
+use crate::check::machine::{State, StateReports};
 
 const ONE: NodeId = NodeId(1);
 const TWO: NodeId = NodeId(2);
@@ -35,7 +35,7 @@ fn entry_with_different_content_or_predecessor_is_found() {
 
 #[test]
 fn leader_without_a_committed_entry_is_found() {
-    let mut committed = Committed::default();
+    let mut committed = CommittedLog::default();
     committed.applied(Index(5), Term(2), Term(4));
     committed.applied(Index(5), Term(2), Term(2));
     let ends_at = |last: u64| move |index: Index| (index.0 <= last).then_some(Term(2));
@@ -52,7 +52,7 @@ fn leader_without_a_committed_entry_is_found() {
 #[test]
 fn states_that_differ_and_entries_out_of_order_are_found() {
     let state = |digest, content| State { digest, content };
-    let mut machines = Machines::default();
+    let mut machines = StateReports::default();
     assert_eq!(machines.stood(ONE, Index(1), state(1, Some(9))), None);
     assert_eq!(machines.applied(ONE, Index(2), Term(1), state(2, None)), None);
     assert_eq!(machines.stood(TWO, Index(1), state(1, Some(9))), None);

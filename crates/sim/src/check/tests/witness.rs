@@ -77,9 +77,9 @@ fn idempotent_write_that_is_applied_twice_is_found() {
 #[test]
 fn different_response_to_a_retried_idempotent_write_is_found() {
     let mut told = history(&["0 1 2 PUT v.0 a -> @10"]);
-    told.repeats = vec![Repeat { of: 0, reply: Reply::Revision(10) }];
+    told.repeats = vec![RepeatedWrite { of: 0, reply: Reply::Revision(10) }];
     assert_eq!(judge(&told).violations, []);
-    told.repeats.push(Repeat { of: 0, reply: Reply::Refused });
+    told.repeats.push(RepeatedWrite { of: 0, reply: Reply::Refused });
     assert_eq!(judge(&told).violations.len(), 1);
 }
 
@@ -175,7 +175,7 @@ fn witness_check(history: &History) -> bool {
 
 /// Generates a history twice: with revisions, and without them for the search-based check.
 fn random(seed: u64) -> ((History, bool), History) {
-    let mut chance = Chance::new(seed, "witness");
+    let mut chance = Random::new(seed, "witness");
     let wrong = chance.one_in(2);
     // Generate the call, effect and reply times of four operations for each of three sessions.
     let mut events: Vec<(u64, u8, u64)> = Vec::new();
@@ -194,7 +194,7 @@ fn random(seed: u64) -> ((History, bool), History) {
     let mut open: std::collections::BTreeMap<u64, (usize, bool, Option<Reply>)> =
         std::collections::BTreeMap::new();
     for (at, moment, session) in events {
-        let who = asker(u32::try_from(session).unwrap());
+        let who = client_id(u32::try_from(session).unwrap());
         match moment {
             0 => {
                 let writes = chance.one_in(2);

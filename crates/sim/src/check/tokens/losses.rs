@@ -5,9 +5,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::Uses;
+use super::ContainerOps;
 use crate::check::violation::Violation;
-use crate::ledger::{Answer, Container, Effect, Record, Shape, Token};
+use crate::ledger::{Answer, Container, ContainerKind, Effect, Record, Token};
 use crate::world::SimTime;
 
 /// The events of a run that limit a guarantee. Most allow a blocking pop to lose its elements.
@@ -60,7 +60,7 @@ fn has_taken_effect(put: &Record, seen: &BTreeSet<Token>) -> bool {
 /// Reports the tokens that are missing from `container`. `seen` contains the tokens of all replies.
 pub(super) fn check(
     container: &Container,
-    uses: &Uses<'_>,
+    uses: &ContainerOps<'_>,
     seen: &BTreeSet<Token>,
     incidents: &Incidents,
 ) -> Vec<Violation> {
@@ -68,7 +68,7 @@ pub(super) fn check(
     let mut present: BTreeSet<&Token> = last.tokens().iter().collect();
     let mut interrupted = Vec::new();
     // Reading a stream does not remove its entries.
-    if container.shape != Shape::Stream {
+    if container.shape != ContainerKind::Stream {
         present.extend(uses.deliveries().flat_map(Record::tokens));
         interrupted
             .extend(uses.takes.iter().filter(|it| matches!(it.0.answer, Answer::Unknown(_))));

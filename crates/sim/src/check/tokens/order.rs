@@ -7,9 +7,9 @@
 
 use std::collections::BTreeMap;
 
-use super::Uses;
+use super::ContainerOps;
 use crate::check::violation::Violation;
-use crate::ledger::{Effect, Record, Route, Shape, Token};
+use crate::ledger::{ContainerKind, Effect, Record, Route, Token};
 
 /// The requests whose order is guaranteed.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -18,7 +18,7 @@ enum Scope {
     AllClients,
 }
 
-pub(super) fn check(shape: Shape, uses: &Uses<'_>) -> Vec<Violation> {
+pub(super) fn check(shape: ContainerKind, uses: &ContainerOps<'_>) -> Vec<Violation> {
     let mut found = Vec::new();
     for subscription in &uses.subscriptions {
         let puts = subscription.tokens().iter().filter_map(|token| uses.puts.get(token).copied());
@@ -32,7 +32,9 @@ pub(super) fn check(shape: Shape, uses: &Uses<'_>) -> Vec<Violation> {
             found.push(Violation::new("order", format!("{search} took effect before {put}")));
         }
     }
-    let Some(last) = uses.last.filter(|_| matches!(shape, Shape::Log | Shape::Stream)) else {
+    let Some(last) =
+        uses.last.filter(|_| matches!(shape, ContainerKind::Log | ContainerKind::Stream))
+    else {
         return found;
     };
     // The write at index `n` has the position `2n + 1`, and a read of length `n` the position `2n`.

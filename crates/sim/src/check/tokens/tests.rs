@@ -1,12 +1,12 @@
 //! Tests that the token checks accept correct ledgers and reject each kind of violation.
 
 use super::{Incidents, check};
-use crate::ledger::{Answer, Container, Effect, Ledger, Request, Route, Shape, Token};
+use crate::ledger::{Answer, Container, ContainerKind, Effect, Request, RequestLog, Route, Token};
 use crate::world::SimTime;
 
 /// A ledger of requests for one container.
 struct Case {
-    ledger: Ledger,
+    ledger: RequestLog,
     container: Container,
     incidents: Incidents,
 }
@@ -24,8 +24,8 @@ fn unknown() -> Answer {
 }
 
 impl Case {
-    fn new(shape: Shape) -> (Self, [Token; 2]) {
-        let mut ledger = Ledger::default();
+    fn new(shape: ContainerKind) -> (Self, [Token; 2]) {
+        let mut ledger = RequestLog::default();
         let tokens = [ledger.token(), ledger.token()];
         let container = Container { name: "key".into(), shape };
         (Self { ledger, container, incidents: Incidents::default() }, tokens)
@@ -61,7 +61,7 @@ const NONE: [&str; 0] = [];
 
 #[test]
 fn a_refused_token_never_appears_and_an_unknown_token_appears_at_most_once() {
-    let (mut case, [a, b]) = Case::new(Shape::Log);
+    let (mut case, [a, b]) = Case::new(ContainerKind::Log);
     case.ask("c1", Effect::Put(a), Answer::Refused("TRYAGAIN".into()));
     case.ask("c1", Effect::Put(b), unknown());
     assert_eq!(case.violated(&[]), NONE);
@@ -72,7 +72,7 @@ fn a_refused_token_never_appears_and_an_unknown_token_appears_at_most_once() {
 
 #[test]
 fn a_write_with_an_unknown_outcome_is_still_atomic() {
-    let (mut case, [a, b]) = Case::new(Shape::Log);
+    let (mut case, [a, b]) = Case::new(ContainerKind::Log);
     case.overlap(&[("c1", &[Effect::Put(a), Effect::Put(b)], unknown())]);
     assert_eq!(case.violated(&[a, b]), NONE);
     assert_eq!(case.violated(&[b]), ["durable"]);
@@ -83,7 +83,7 @@ fn only_concurrent_writes_of_different_connections_or_unknown_writes_may_swap() 
     for (second, first_answer, expected) in
         [("c1", done(&[]), &["order"][..]), ("c2", done(&[]), &[]), ("c1", unknown(), &[])]
     {
-        let (mut case, [a, b]) = Case::new(Shape::Log);
+        let (mut case, [a, b]) = Case::new(ContainerKind::Log);
         case.overlap(&[
             ("c1", &[Effect::Put(a)], first_answer),
             (second, &[Effect::Put(b)], done(&[])),
@@ -91,7 +91,7 @@ fn only_concurrent_writes_of_different_connections_or_unknown_writes_may_swap() 
         assert_eq!(case.violated(&[a, b]), NONE);
         assert_eq!(case.violated(&[b, a]), expected);
     }
-    let (mut case, [a, b]) = Case::new(Shape::Log);
+    let (mut case, [a, b]) = Case::new(ContainerKind::Log);
     case.ask("c1", Effect::Put(a), done(&[]));
     case.ask("c2", Effect::Put(b), done(&[]));
     assert_eq!(case.violated(&[b, a]), ["order"]);
@@ -102,7 +102,7 @@ fn reported_lengths_must_match_the_final_log() {
     for (pushed, counted, expected) in
         [(1, 1, &[][..]), (2, 1, &["order"]), (1, 0, &["order"]), (1, 2, &["durable"])]
     {
-        let (mut case, [a, _]) = Case::new(Shape::Log);
+        let (mut case, [a, _]) = Case::new(ContainerKind::Log);
         case.ask("c1", Effect::Put(a), number(pushed));
         case.ask("c2", Effect::Count, number(counted));
         assert_eq!(case.violated(&[a]), expected);
@@ -112,7 +112,7 @@ fn reported_lengths_must_match_the_final_log() {
 #[test]
 fn a_delivered_token_leaves_a_queue_but_stays_in_a_stream() {
     for (shape, if_left, if_gone) in
-        [(Shape::Queue, &["once"][..], &[][..]), (Shape::Stream, &[], &["durable"])]
+        [(ContainerKind::Queue, &["once"][..], &[][..]), (ContainerKind::Stream, &[], &["durable"])]
     {
         let (mut case, [a, _]) = Case::new(shape);
         case.ask("c1", Effect::Put(a), done(&[]));
@@ -126,7 +126,7 @@ fn a_delivered_token_leaves_a_queue_but_stays_in_a_stream() {
 
 #[test]
 fn an_interrupted_blocking_pop_loses_a_token_only_after_an_incident() {
-    let (mut case, [a, b]) = Case::new(Shape::Queue);
+    let (mut case, [a, b]) = Case::new(ContainerKind::Queue);
     case.ask("c1", Effect::Put(a), done(&[]));
     case.ask("c1", Effect::Put(b), done(&[]));
     case.ask("c2", Effect::BlockingTake(1), unknown());
@@ -155,9 +155,9 @@ fn an_interrupted_blocking_pop_loses_a_token_only_after_an_incident() {
 
 #[test]
 fn a_subscriber_may_miss_messages_but_receives_none_twice_or_out_of_order() {
-    let (_, [a, b]) = Case::new(Shape::Channel);
+    let (_, [a, b]) = Case::new(ContainerKind::Channel);
     for (heard, expected) in [(&[b][..], &[][..]), (&[b, a], &["order"]), (&[a, a], &["once"])] {
-        let (mut case, _) = Case::new(Shape::Channel);
+        let (mut case, _) = Case::new(ContainerKind::Channel);
         case.ask("c1", Effect::Put(a), done(&[]));
         case.ask("c1", Effect::Put(b), done(&[]));
         case.ask("c2", Effect::Listen, done(heard));
@@ -168,7 +168,7 @@ fn a_subscriber_may_miss_messages_but_receives_none_twice_or_out_of_order() {
 
 #[test]
 fn a_search_finds_every_acknowledged_document_and_no_refused_one() {
-    let (_, [a, _]) = Case::new(Shape::Index);
+    let (_, [a, _]) = Case::new(ContainerKind::Index);
     let refused = Answer::Refused("full".into());
     for (stored, found, left, expected) in [
         (done(&[]), &[a][..], &[a][..], &[][..]),
@@ -176,7 +176,7 @@ fn a_search_finds_every_acknowledged_document_and_no_refused_one() {
         (unknown(), &[], &[a], &[]),
         (refused, &[a], &[], &["honest", "durable"]),
     ] {
-        let (mut case, _) = Case::new(Shape::Index);
+        let (mut case, _) = Case::new(ContainerKind::Index);
         case.ask("c1", Effect::Put(a), stored);
         case.ask("c2", Effect::Find(a), done(found));
         assert_eq!(case.violated(left), expected);

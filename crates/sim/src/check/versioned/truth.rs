@@ -11,11 +11,11 @@ use std::ops::RangeInclusive;
 use bytes::Bytes;
 use quorate_api::versioned::{Event, EventKind, KeyRange, KeyValue};
 
-use super::Record;
+use super::Observations;
 use crate::check::violation::Violation;
 
 #[derive(Debug, Default)]
-pub(super) struct Truth<'a> {
+pub(super) struct TrueHistory<'a> {
     changes: BTreeMap<i64, BTreeMap<&'a Bytes, &'a Event>>,
     /// The same events as in `changes`, indexed by key and then by revision.
     by_key: BTreeMap<&'a Bytes, BTreeMap<i64, &'a Event>>,
@@ -23,27 +23,31 @@ pub(super) struct Truth<'a> {
     unknown: BTreeSet<i64>,
 }
 
-impl<'a> Truth<'a> {
-    pub(super) fn of(record: &'a Record) -> (Self, Vec<Violation>) {
-        let (mut truth, mut violations) = (Self::default(), Vec::new());
+impl<'a> TrueHistory<'a> {
+    pub(super) fn of(record: &'a Observations) -> (Self, Vec<Violation>) {
+        let (mut true_history, mut violations) = (Self::default(), Vec::new());
         let mut acknowledged = BTreeSet::new();
         for write in &record.writes {
             if write.first().is_some_and(|event| !acknowledged.insert(event.kv.mod_revision)) {
                 violations.push(Violation::new("revisions", format!("given twice: {write:?}")));
             }
-            write.iter().for_each(|event| truth.add(event));
+            write.iter().for_each(|event| true_history.add(event));
         }
-        truth.unknown = (2..=record.highest).filter(|it| !acknowledged.contains(it)).collect();
+        true_history.unknown =
+            (2..=record.highest).filter(|it| !acknowledged.contains(it)).collect();
         for delivery in &record.deliveries {
             let events = delivery.events.iter();
             events
                 .filter(|it| !acknowledged.contains(&it.kv.mod_revision))
-                .for_each(|it| truth.add(it));
+                .for_each(|it| true_history.add(it));
             if delivery.range == KeyRange::all() {
-                delivery.revisions.clone().for_each(|revision| _ = truth.unknown.remove(&revision));
+                delivery
+                    .revisions
+                    .clone()
+                    .for_each(|revision| _ = true_history.unknown.remove(&revision));
             }
         }
-        (truth, violations)
+        (true_history, violations)
     }
 
     fn add(&mut self, event: &'a Event) {

@@ -8,7 +8,7 @@ use crate::history::{Command, Condition, Key, Operation, Outcome, Reply, Value};
 
 /// The operations on one key, and its values ordered by revision.
 #[derive(Debug, Default)]
-pub(super) struct Line<'a> {
+pub(super) struct KeyHistory<'a> {
     operations: Vec<&'a Operation>,
     values: BTreeMap<u64, &'a Value>,
     revisions: BTreeMap<&'a Value, u64>,
@@ -23,7 +23,7 @@ fn violation(evidence: impl Into<String>) -> Violation {
     Violation::new("linearizable", evidence)
 }
 
-impl<'a> Line<'a> {
+impl<'a> KeyHistory<'a> {
     pub(super) fn add(&mut self, operation: &'a Operation) {
         self.operations.push(operation);
     }
@@ -188,7 +188,7 @@ impl<'a> Line<'a> {
 }
 
 /// No two writes have the same revision, whatever their keys.
-pub(super) fn shared_revisions(lines: &BTreeMap<&Key, Line<'_>>) -> Option<Violation> {
+pub(super) fn shared_revisions(lines: &BTreeMap<&Key, KeyHistory<'_>>) -> Option<Violation> {
     let mut seen = BTreeSet::new();
     let all = lines.iter().flat_map(|(key, line)| line.values.keys().map(move |it| (key, it)));
     let mut shared = all.filter(|(_, revision)| !seen.insert(**revision));

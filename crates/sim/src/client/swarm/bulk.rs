@@ -2,7 +2,7 @@
 //! batches, and in a sharded cluster, several shards.
 
 use super::Session;
-use crate::ledger::{Effect, Request, Shape};
+use crate::ledger::{ContainerKind, Effect, Request};
 
 const WRITES_MAX: u64 = 1_500;
 
@@ -10,10 +10,10 @@ pub(super) async fn step(session: &mut Session) -> Option<()> {
     // A load is slow to simulate, so only one client sends a load in each round.
     (session.one_in(4) && session.claim("bulk")).then_some(())?;
     for _ in 0..session.below(WRITES_MAX) {
-        session.post(session.push(&session.container(&session.tag(), "load", Shape::Log)));
+        session.post(session.push(&session.container(&session.tag(), "load", ContainerKind::Log)));
     }
     // This read is too large to run between the writes of an entry.
-    let load = session.container(&session.tag(), "load", Shape::Log);
+    let load = session.container(&session.tag(), "load", ContainerKind::Log);
     session.post(Request::new(&["LRANGE", &load.name, "0", "-1"]).with(&load, Effect::Listen));
     session.exchange(session.moment(400)).await;
     Some(())

@@ -2,7 +2,7 @@
 //! that a worker thread applies their entry.
 
 use super::{Session, queues};
-use crate::ledger::{Effect, Request, Shape};
+use crate::ledger::{ContainerKind, Effect, Request};
 
 const VALUE_BYTES_MAX: u64 = 300_000;
 /// Enough arguments that the entry is applied on a worker thread instead of the event loop.
@@ -18,7 +18,7 @@ pub(super) async fn step(session: &mut Session) -> Option<()> {
         session.post(Request::transaction([session.push(&session.log(&tag)), delete]));
         return Some(());
     }
-    let (queue, token) = (session.container(&tag, "large", Shape::Queue), session.token());
+    let (queue, token) = (session.container(&tag, "large", ContainerKind::Queue), session.token());
     let padding = " ".repeat(usize::try_from(session.below(VALUE_BYTES_MAX)).ok()?);
     let push = Request::new(&["RPUSH", &queue.name, &format!("{token}{padding}")]);
     session.post(push.with(&queue, Effect::Put(token)));

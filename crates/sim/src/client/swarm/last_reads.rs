@@ -5,7 +5,7 @@ use quorate_env::Env;
 
 use super::{Session, search, staged, streams};
 use crate::client::Clients;
-use crate::ledger::{Container, Effect, Request, Shape};
+use crate::ledger::{Container, ContainerKind, Effect, Request};
 
 /// Reads every container through any of `nodes`, and retries until each read succeeds.
 pub(in crate::client) async fn read_last(clients: &Clients, env: &Env, nodes: &[String]) {
@@ -21,13 +21,15 @@ pub(in crate::client) async fn read_last(clients: &Clients, env: &Env, nodes: &[
 
 async fn read(session: &mut Session, container: &Container) -> Option<()> {
     let request = match container.shape {
-        Shape::Channel => return Some(()),
-        Shape::Log | Shape::Queue => Request::new(&["LRANGE", &container.name, "0", "-1"]),
-        Shape::SortedQueue => Request::new(&["ZRANGE", &container.name, "0", "-1"]),
-        Shape::Index => search::find(container, "*"),
-        Shape::StoredSet => staged::read(container),
+        ContainerKind::Channel => return Some(()),
+        ContainerKind::Log | ContainerKind::Queue => {
+            Request::new(&["LRANGE", &container.name, "0", "-1"])
+        }
+        ContainerKind::SortedQueue => Request::new(&["ZRANGE", &container.name, "0", "-1"]),
+        ContainerKind::Index => search::find(container, "*"),
+        ContainerKind::StoredSet => staged::read(container),
         // The pending entries are the whole stream, unless the consumer group has skipped an entry.
-        Shape::Stream => {
+        ContainerKind::Stream => {
             session.post(streams::create_group(container));
             let rest = streams::read_group(container, &[], ">");
             session.ask_tokens(rest.with(container, Effect::Take(usize::MAX))).await?;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::Session;
-use crate::ledger::{Container, Effect, Request, Shape};
+use crate::ledger::{Container, ContainerKind, Effect, Request};
 
 const APPEND_AND_PUBLISH: &str = "local length = redis.call('RPUSH', KEYS[1], ARGV[1]) \
     redis.call('PUBLISH', ARGV[2], ARGV[3]) return length";
@@ -25,7 +25,7 @@ pub(super) async fn step(session: &mut Session) -> Option<()> {
     // Messages are ordered by the node that sends them, which for a script is its shard's leader.
     let (tag, uses_scripts) = (session.tag(), session.one_in(4));
     let name = if uses_scripts { format!("{tag}scripted") } else { "news".to_owned() };
-    let channel = Container { name: name.into(), shape: Shape::Channel };
+    let channel = Container { name: name.into(), shape: ContainerKind::Channel };
     if session.one_in(8) {
         let duration = Duration::from_millis(session.below(1_500));
         return session.sibling().listen(&channel, duration).await;

@@ -2,14 +2,14 @@
 //! that is blocked on another node makes the leader hold a draft.
 
 use super::Session;
-use crate::ledger::{Container, Effect, Request, Shape};
+use crate::ledger::{Container, ContainerKind, Effect, Request};
 
 /// The timeouts of blocking commands, in seconds. The shortest one races with the pop itself.
 const TIMEOUTS: &[&str] = &["0.002", "0.05", "0.3", "0.3", "0.8"];
 
 /// Returns the list of jobs, which other families use too.
 pub(super) fn list(session: &Session, tag: &str) -> Container {
-    session.container(tag, "jobs", Shape::Queue)
+    session.container(tag, "jobs", ContainerKind::Queue)
 }
 
 /// Returns one of the blocking commands that pop from the list `queue`.
@@ -26,7 +26,8 @@ pub(super) fn pop(session: &Session, queue: &Container, timeout: &str) -> Reques
 
 pub(super) async fn step(session: &mut Session) -> Option<()> {
     let (tag, timeout) = (session.tag(), session.pick(TIMEOUTS));
-    let (list, sorted) = (list(session, &tag), session.container(&tag, "due", Shape::SortedQueue));
+    let (list, sorted) =
+        (list(session, &tag), session.container(&tag, "due", ContainerKind::SortedQueue));
     // Pops outnumber pushes, so that most pops block.
     let request = match session.below(12) {
         0..=2 => session.push(&list),

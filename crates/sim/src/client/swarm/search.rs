@@ -2,7 +2,7 @@
 //! which the client's node does in steps.
 
 use super::Session;
-use crate::ledger::{Answer, Container, Effect, Request, Shape};
+use crate::ledger::{Answer, Container, ContainerKind, Effect, Request};
 
 /// Creates the index `name` over the keys that begin with that name. Returns `None` unless the
 /// index exists afterwards.
@@ -30,7 +30,7 @@ pub(super) async fn step(session: &mut Session) -> Option<()> {
         session.post(Request::new(&["FT.DROPINDEX", &name, "DD"]));
         return Some(());
     }
-    let index = session.container(&tag, "docs", Shape::Index);
+    let index = session.container(&tag, "docs", ContainerKind::Index);
     create(session, &index.name).await?;
     for _ in 0..=session.below(3) {
         let token = session.token();

@@ -5,7 +5,7 @@
 //! checks detect both.
 
 use super::Session;
-use crate::ledger::{Answer, Container, Effect, Request, Shape};
+use crate::ledger::{Answer, Container, ContainerKind, Effect, Request};
 
 const PERMITS: usize = 2;
 /// The maximum number of attempts for a release that is refused.
@@ -22,7 +22,7 @@ async fn release(session: &mut Session, permits: &Container) {
 }
 
 pub(super) async fn step(session: &mut Session) -> Option<()> {
-    let permits = session.container(&session.tag(), "permits", Shape::Queue);
+    let permits = session.container(&session.tag(), "permits", ContainerKind::Queue);
     if session.claim(&permits.name) {
         for _ in 0..PERMITS {
             release(session, &permits).await;

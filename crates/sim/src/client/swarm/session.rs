@@ -7,8 +7,8 @@ use std::time::Duration;
 use quorate_env::{Env, Mono};
 
 use crate::client::connection::{CONNECT_LIMIT, Connection, NOT_APPLIED, REPLY_LIMIT};
-use crate::client::{Clients, Trust, within};
-use crate::ledger::{Answer, Container, Effect, Request, Route, Shape, Token};
+use crate::client::{Clients, ReadLevel, within};
+use crate::ledger::{Answer, Container, ContainerKind, Effect, Request, Route, Token};
 use crate::resp::{Frame, encode_request};
 
 /// How long a set of keys is used. New keys keep the final reads small, and replace a semaphore
@@ -31,7 +31,7 @@ const HARMLESS: &[&str] = &[
 ];
 
 /// A request that waits for its reply.
-struct Pending {
+struct PendingRequest {
     /// The index of the request in the ledger.
     index: usize,
     /// The number of frames that have yet to arrive.
@@ -50,7 +50,7 @@ pub(super) struct Session {
     reply_limit: Duration,
     /// The requests that were posted but not sent.
     unsent: Vec<Request>,
-    pending: VecDeque<Pending>,
+    pending: VecDeque<PendingRequest>,
     /// The outcome of the most recently sent request.
     last: Option<Answer>,
 }
@@ -130,13 +130,13 @@ impl Session {
     }
 
     /// Returns the container called `name` that all clients use in the current round.
-    pub(super) fn container(&self, tag: &str, name: &str, shape: Shape) -> Container {
+    pub(super) fn container(&self, tag: &str, name: &str, shape: ContainerKind) -> Container {
         Container { name: format!("{tag}{name}.{}", self.round()).into(), shape }
     }
 
     /// Returns the log that all families share.
     pub(super) fn log(&self, tag: &str) -> Container {
-        self.container(tag, "log", Shape::Log)
+        self.container(tag, "log", ContainerKind::Log)
     }
 
     /// Returns a request that appends a new token to `list`.
@@ -193,7 +193,7 @@ impl Session {
 
     /// Closes the connection. The outcome of every unanswered request is unknown.
     pub(super) fn disconnect(&mut self, why: &str) {
-        while let Some(Pending { index, .. }) = self.pending.pop_front() {
+        while let Some(PendingRequest { index, .. }) = self.pending.pop_front() {
             self.finish(index, Answer::Unknown(why.into()));
         }
         self.connection = None;
@@ -219,7 +219,7 @@ impl Session {
 
     /// Asks `node` for the address of the leader. Returns `None` if `node` names no other node.
     async fn leader_of(&self, node: &str) -> Option<String> {
-        let mut connection = Connection::open(&self.env, node, 0, Trust::Quorum).await?;
+        let mut connection = Connection::open(&self.env, node, 0, ReadLevel::Quorum).await?;
         connection.send(&[&["ROLE"]]).await?;
         let Frame::Array(role) =
             within(&self.env, CONNECT_LIMIT, connection.frame()).await?.ok()?
@@ -240,7 +240,8 @@ impl Session {
         if self.seeks_leader {
             node = self.leader_of(&node).await.unwrap_or(node);
         }
-        let Some(connection) = Connection::open(&self.env, &node, 0, Trust::Quorum).await else {
+        let Some(connection) = Connection::open(&self.env, &node, 0, ReadLevel::Quorum).await
+        else {
             return self.pause(100).await;
         };
         let route = Route { client: connection.local_addr().into(), node: node.into() };
@@ -269,7 +270,7 @@ impl Session {
                 ledger.note_write_after(self.pending.iter().rev().map(|it| it.index));
             }
             let index = ledger.send(now, route.clone(), request);
-            self.pending.push_back(Pending { index, frames });
+            self.pending.push_back(PendingRequest { index, frames });
         }
         let written = within(&self.env, self.reply_limit, connection.write(&bytes)).await;
         written.unwrap_or_else(|| Err(io::ErrorKind::TimedOut.into()))
@@ -282,7 +283,9 @@ impl Session {
         {
             let frame = connection.frame().await?;
             oldest.frames -= 1;
-            if let Some(Pending { index, .. }) = self.pending.pop_front_if(|it| it.frames == 0) {
+            if let Some(PendingRequest { index, .. }) =
+                self.pending.pop_front_if(|it| it.frames == 0)
+            {
                 self.finish(index, self.interpret(&frame));
             }
         }

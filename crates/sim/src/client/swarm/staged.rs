@@ -2,7 +2,7 @@
 //! completely or not at all, even if its source changes meanwhile.
 
 use super::Session;
-use crate::ledger::{Container, Effect, Request, Shape};
+use crate::ledger::{Container, ContainerKind, Effect, Request};
 
 /// The size of the source. A union that names the source four times is large enough to be staged.
 const MEMBERS: &str = "2100";
@@ -30,7 +30,8 @@ pub(super) async fn step(session: &mut Session) -> Option<()> {
     }
     session.ask_tokens(Request::new(&["EVAL", FILL, "1", source, MEMBERS])).await?;
     let token = session.token();
-    let set = Container { name: format!("{tag}union{token}").into(), shape: Shape::StoredSet };
+    let set =
+        Container { name: format!("{tag}union{token}").into(), shape: ContainerKind::StoredSet };
     let store = Request::new(&["SUNIONSTORE", &set.name, source, source, source, source]);
     session.post(store.with(&set, Effect::Put(token)));
     let take = Request::new(&["EVAL", INSPECT, "1", &set.name, MEMBERS, "delete"]);

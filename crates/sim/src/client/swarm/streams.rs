@@ -1,7 +1,7 @@
 //! Adds entries to a stream, and reads them with and without a consumer group.
 
 use super::Session;
-use crate::ledger::{Answer, Container, Effect, Request, Shape};
+use crate::ledger::{Answer, Container, ContainerKind, Effect, Request};
 
 /// Creates the consumer group, which starts at the first entry.
 pub(super) fn create_group(stream: &Container) -> Request {
@@ -15,7 +15,7 @@ pub(super) fn read_group(stream: &Container, options: &[&str], id: &str) -> Requ
 }
 
 pub(super) async fn step(session: &mut Session) -> Option<()> {
-    let stream = session.container(&session.tag(), "events", Shape::Stream);
+    let stream = session.container(&session.tag(), "events", ContainerKind::Stream);
     match session.below(9) {
         0 => session.post(Request::new(&["XLEN", &stream.name]).with(&stream, Effect::Count)),
         1..=4 => {

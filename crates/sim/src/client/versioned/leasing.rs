@@ -8,7 +8,7 @@ use quorate_api::versioned::{
 };
 
 use super::Client;
-use crate::check::versioned::Hold;
+use crate::check::versioned::LockPeriod;
 use crate::client::within;
 use crate::world::SimTime;
 
@@ -93,7 +93,8 @@ impl Client {
 
     async fn hold(&self, lease: i64, held: &HeldLock) {
         self.shared.now.count("a lock was held");
-        let hold = Hold { token: held.token, lease, from: self.shared.now.get(), until: None };
+        let hold =
+            LockPeriod { token: held.token, lease, from: self.shared.now.get(), until: None };
         let at = self.record(|record| {
             record.holds.push(hold);
             record.holds.len() - 1

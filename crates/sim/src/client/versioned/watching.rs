@@ -8,7 +8,7 @@ use quorate_api::acl::AclVersion;
 use quorate_api::versioned::watch::{Notice, WatchId, WatchRequest, WatchStream};
 use quorate_api::versioned::{Event, EventKind, KeyRange};
 
-use super::{Client, Versioned};
+use super::{Client, SharedState};
 use crate::check::versioned::Delivery;
 use crate::client::within;
 
@@ -43,7 +43,7 @@ impl Cursors {
 /// The watchers that are open on a node. They are released when the node's process ends.
 struct OpenWatchers {
     cursors: Cursors,
-    shared: Rc<Versioned>,
+    shared: Rc<SharedState>,
     /// The highest known revision when the watchers were created.
     before: i64,
 }

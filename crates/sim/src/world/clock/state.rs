@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::task::Waker;
 
 use crate::world::host::HostId;
-use crate::world::overlap::Overlap;
-use crate::world::rng::Chance;
+use crate::world::overlap::ActiveFaults;
+use crate::world::rng::Random;
 use crate::world::time::SimTime;
 use crate::world::timeline::{Event, EventKey, Timeline};
 
@@ -17,7 +17,7 @@ pub(super) struct HostClock {
     /// The true time of the last rate change. `elapsed` is the host's elapsed time at that point.
     since: SimTime,
     elapsed: u64,
-    pub(super) rates: Overlap<i64>,
+    pub(super) rates: ActiveFaults<i64>,
     pub(super) frozen: bool,
     /// When the current suspension began. `slept` is the total duration of earlier suspensions.
     pub(super) asleep_since: Option<SimTime>,
@@ -25,7 +25,7 @@ pub(super) struct HostClock {
     pub(super) origin: u64,
     pub(super) wall_offset_ms: i64,
     /// Jumps that still have an effect.
-    pub(super) jumps: Overlap<i64>,
+    pub(super) jumps: ActiveFaults<i64>,
     /// The pending timers, sorted by their deadline in elapsed time.
     pub(super) timers: BTreeMap<TimerKey, Waker>,
     armed: Option<EventKey>,
@@ -88,27 +88,27 @@ impl HostClock {
 
 /// The clocks of all hosts.
 pub(crate) struct Clocks {
-    chance: Chance,
+    random: Random,
     pub(super) sequence: u64,
     pub(super) hosts: BTreeMap<HostId, HostClock>,
 }
 
 impl Clocks {
     pub(crate) fn new(seed: u64) -> Self {
-        Self { chance: Chance::new(seed, "clocks"), sequence: 0, hosts: BTreeMap::new() }
+        Self { random: Random::new(seed, "clocks"), sequence: 0, hosts: BTreeMap::new() }
     }
 
     pub(crate) fn add(&mut self, host: HostId) {
         let clock = HostClock {
             since: SimTime::ZERO,
             elapsed: 0,
-            rates: Overlap::default(),
+            rates: ActiveFaults::default(),
             frozen: false,
             asleep_since: None,
             slept: 0,
             origin: 0,
             wall_offset_ms: 0,
-            jumps: Overlap::default(),
+            jumps: ActiveFaults::default(),
             timers: BTreeMap::new(),
             armed: None,
         };
@@ -118,7 +118,7 @@ impl Clocks {
     /// Gives the monotonic clock a new origin for a starting process. Returns the wakers of the old
     /// timers, which must be dropped after the lock is released.
     pub(crate) fn restart(&mut self, host: HostId, timeline: &mut Timeline) -> Vec<Waker> {
-        let origin = self.chance.below(1 << 50);
+        let origin = self.random.below(1 << 50);
         let Some(clock) = self.hosts.get_mut(&host) else { return Vec::new() };
         clock.origin = origin;
         let dropped = std::mem::take(&mut clock.timers).into_values().collect();

@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use super::device::{ArmedFailure, Device, DiskImage, Failure, Stray, Struck};
+use super::device::{ArmedFailure, Device, DiskImage, Failure, MisdirectedWrite, TriggerCounts};
 use crate::world::host::HostId;
 use crate::world::lock::lock;
 use crate::world::shared::Shared;
@@ -44,7 +44,7 @@ impl<'a> DiskControl<'a> {
     }
 
     /// Returns how often the armed faults have triggered.
-    pub fn struck(self) -> Struck {
+    pub fn struck(self) -> TriggerCounts {
         self.with(|device| device.struck.clone())
     }
 
@@ -108,7 +108,9 @@ impl<'a> DiskControl<'a> {
     pub fn stray_writes(self, count: u32, dir: &Path, targets: &[&Path]) {
         self.note(format_args!("{count} writes to {} are to land elsewhere", dir.display()));
         let targets = targets.iter().map(|it| it.to_path_buf()).collect();
-        self.with(|device| device.stray = Some(Stray { count, dir: dir.to_owned(), targets }));
+        self.with(|device| {
+            device.stray = Some(MisdirectedWrite { count, dir: dir.to_owned(), targets })
+        });
     }
 
     /// Copies the whole disk, as if the machine were switched off.
@@ -187,7 +189,7 @@ impl<'a> DiskControl<'a> {
     pub fn flip_bit(self, path: &Path) -> Option<u64> {
         let offset = self.with(|device| {
             let inode = device.names.get(path)?;
-            device.inodes.get_mut(&inode)?.flip(&mut device.chance)
+            device.inodes.get_mut(&inode)?.flip(&mut device.random)
         });
         self.note(format_args!("bit flipped in {} at {offset:?}", path.display()));
         offset

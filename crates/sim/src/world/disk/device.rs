@@ -8,9 +8,9 @@ use std::path::{Path, PathBuf};
 use quorate_env::OpenMode;
 
 use super::inode::{CrashOutcome, Inode};
-use super::names::{InodeId, Names};
-use crate::world::overlap::Overlap;
-use crate::world::rng::Chance;
+use super::names::{DirectoryState, InodeId};
+use crate::world::overlap::ActiveFaults;
+use crate::world::rng::Random;
 
 /// The size of a disk, unless a test changes it.
 const CAPACITY: u64 = 16 << 30;
@@ -21,8 +21,8 @@ const SECTOR: u64 = 512;
 const SECTORS_OF_PAGE: u64 = 8;
 
 pub(crate) struct Device {
-    pub(crate) chance: Chance,
-    pub(crate) names: Names,
+    pub(crate) random: Random,
+    pub(crate) names: DirectoryState,
     pub(crate) inodes: BTreeMap<InodeId, Inode>,
     next_inode: InodeId,
     pub(crate) locks: BTreeSet<PathBuf>,
@@ -32,28 +32,28 @@ pub(crate) struct Device {
     /// Whether the power failed during an operation and the executor has not handled that yet.
     pub(crate) failed: bool,
     /// For each full-disk fault, the free space and the total capacity that it leaves.
-    pub(crate) full: Overlap<(u64, u64)>,
+    pub(crate) full: ActiveFaults<(u64, u64)>,
     /// How many of the next syncs will fail.
     pub(crate) failing_syncs: u32,
     /// How many of the next writes will fail.
     pub(crate) failing_writes: u32,
     /// How many of the next reads will fail.
     pub(crate) failing_reads: u32,
-    pub(crate) stray: Option<Stray>,
+    pub(crate) stray: Option<MisdirectedWrite>,
     pub(crate) aim: Option<ArmedFailure>,
     /// For each log, the last write if it was misdirected: its inode, bytes and intended offset.
     last_strays: BTreeMap<PathBuf, (InodeId, Vec<u8>, u64)>,
-    pub(crate) slow: Overlap<u32>,
+    pub(crate) slow: ActiveFaults<u32>,
     /// The minimum duration of a job on a worker thread.
     pub(crate) latency: std::time::Duration,
-    pub(crate) struck: Struck,
+    pub(crate) struck: TriggerCounts,
     /// Whether syncs report success without persisting anything.
     pub(crate) lies: bool,
 }
 
 /// How often the armed disk faults have triggered.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Struck {
+pub struct TriggerCounts {
     /// Syncs that failed.
     pub syncs: u64,
     /// Writes that failed.
@@ -83,7 +83,7 @@ pub(crate) struct ArmedFailure {
 }
 
 /// An armed fault that misdirects writes.
-pub(crate) struct Stray {
+pub(crate) struct MisdirectedWrite {
     /// The number of writes still to misdirect.
     pub(crate) count: u32,
     /// The directory whose files' writes are misdirected.
@@ -95,7 +95,7 @@ pub(crate) struct Stray {
 /// The whole content of a disk.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct DiskImage {
-    names: Names,
+    names: DirectoryState,
     inodes: BTreeMap<InodeId, Inode>,
 }
 
@@ -103,12 +103,12 @@ pub(crate) struct DiskImage {
 pub(crate) struct Losses {
     writes: usize,
     names: usize,
-    fate: CrashOutcome,
+    crash_outcome: CrashOutcome,
 }
 
 impl fmt::Display for Losses {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} writes, {} names unsynced: {:?}", self.writes, self.names, self.fate)
+        write!(f, "{} writes, {} names unsynced: {:?}", self.writes, self.names, self.crash_outcome)
     }
 }
 
@@ -117,26 +117,26 @@ fn device_error() -> io::Error {
 }
 
 impl Device {
-    pub(crate) fn new(chance: Chance) -> Self {
+    pub(crate) fn new(random: Random) -> Self {
         Self {
-            chance,
-            names: Names::default(),
+            random,
+            names: DirectoryState::default(),
             inodes: BTreeMap::new(),
             next_inode: 1,
             locks: BTreeSet::new(),
             operations: 0,
             power_fails_at: None,
             failed: false,
-            full: Overlap::default(),
+            full: ActiveFaults::default(),
             failing_syncs: 0,
             failing_writes: 0,
             failing_reads: 0,
             stray: None,
             aim: None,
             last_strays: BTreeMap::new(),
-            slow: Overlap::default(),
+            slow: ActiveFaults::default(),
             latency: std::time::Duration::ZERO,
-            struck: Struck::default(),
+            struck: TriggerCounts::default(),
             lies: false,
         }
     }
@@ -208,8 +208,8 @@ impl Device {
             self.failing_writes -= 1;
             self.struck.writes += 1;
             // A failed write may still have written a prefix, like a short write.
-            let part = bytes.get(..self.chance.index(bytes.len() + 1)).unwrap_or_default();
-            if !part.is_empty() && self.chance.one_in(2) {
+            let part = bytes.get(..self.random.index(bytes.len() + 1)).unwrap_or_default();
+            if !part.is_empty() && self.random.one_in(2) {
                 self.inode(inode)?.write(part, offset);
             }
             return Err(device_error());
@@ -248,11 +248,11 @@ impl Device {
         let inside = |path: &Path| stray.targets.iter().any(|dir| path.starts_with(dir));
         let others = self.names.files().filter(|(path, it)| *it != inode && inside(path));
         let others: Vec<InodeId> = others.map(|(_, it)| it).collect();
-        let other = self.chance.pick(&others).copied().filter(|_| self.chance.one_in(2));
+        let other = self.random.pick(&others).copied().filter(|_| self.random.one_in(2));
         let target = other.unwrap_or(inode);
         let Some(file) = self.inodes.get_mut(&target) else { return false };
-        let Some(page) = self.chance.pick(&file.cached.written()).copied() else { return false };
-        let place = page + self.chance.below(SECTORS_OF_PAGE) * SECTOR;
+        let Some(page) = self.random.pick(&file.cached.written()).copied() else { return false };
+        let place = page + self.random.below(SECTORS_OF_PAGE) * SECTOR;
         let fits = place + bytes.len() as u64 <= file.cached.len;
         if !fits || (target == inode && place == offset) {
             return false;
@@ -290,7 +290,7 @@ impl Device {
         let fails = self.sync_fails();
         let file = self.inodes.get_mut(&inode).ok_or_else(device_error)?;
         if fails {
-            file.fail_sync(&mut self.chance);
+            file.fail_sync(&mut self.random);
             return Err(device_error());
         }
         if !self.lies {
@@ -312,7 +312,7 @@ impl Device {
             self.inodes.get(inode).and_then(|inode| inode.last_synced.as_ref()).map(|it| it.0)
         });
         let (path, inode) = last.map(|(path, inode)| (path.clone(), inode))?;
-        let offset = self.inodes.get_mut(&inode)?.lose_sector(&mut self.chance)?;
+        let offset = self.inodes.get_mut(&inode)?.lose_sector(&mut self.random)?;
         Some((path, offset))
     }
 
@@ -332,18 +332,18 @@ impl Device {
     /// Replaces the disk by an empty one, without telling the node.
     pub(crate) fn wipe(&mut self) {
         self.last_strays.clear();
-        self.names = Names::default();
+        self.names = DirectoryState::default();
         self.inodes.clear();
         self.locks.clear();
     }
 
     /// Keeps, loses or tears each unsynced change, leaving the disk as the next boot would find it.
     pub(crate) fn lose_power(&mut self) -> Losses {
-        let fate = CrashOutcome::draw(&mut self.chance);
-        let names = self.names.lose_power(&mut self.chance, fate);
+        let crash_outcome = CrashOutcome::draw(&mut self.random);
+        let names = self.names.lose_power(&mut self.random, crash_outcome);
         let mut writes = 0;
         for inode in self.inodes.values_mut() {
-            writes += inode.lose_power(&mut self.chance, fate);
+            writes += inode.lose_power(&mut self.random, crash_outcome);
         }
         // A log that is missing its entire last write looks as if the write never happened. No node
         // can detect that, so also apply a misdirected last write at its intended offset.
@@ -358,6 +358,6 @@ impl Device {
         let named: BTreeSet<InodeId> = self.names.files().map(|(_, inode)| inode).collect();
         self.inodes.retain(|inode, _| named.contains(inode));
         self.locks.clear();
-        Losses { writes, names, fate }
+        Losses { writes, names, crash_outcome }
     }
 }

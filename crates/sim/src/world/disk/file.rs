@@ -8,14 +8,14 @@ use quorate_env::DiskFile;
 
 use super::device::Device;
 use super::names::InodeId;
-use crate::world::host::Life;
+use crate::world::host::Incarnation;
 use crate::world::rng::fold;
 use crate::world::shared::Shared;
 
 /// An open file. It stays valid after being unlinked, and becomes unusable when its process ends.
 pub(crate) struct SimFile {
     pub(crate) shared: Arc<Shared>,
-    pub(crate) life: Arc<Life>,
+    pub(crate) life: Arc<Incarnation>,
     pub(crate) inode: InodeId,
     pub(crate) path: String,
     pub(crate) writable: bool,

@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use super::content::Content;
-use crate::world::rng::Chance;
+use crate::world::rng::Random;
 
 /// A device writes a sector completely or not at all.
 const SECTOR: usize = 512;
@@ -29,8 +29,8 @@ pub(crate) enum CrashOutcome {
 }
 
 impl CrashOutcome {
-    pub(crate) fn draw(chance: &mut Chance) -> Self {
-        match chance.below(5) {
+    pub(crate) fn draw(random: &mut Random) -> Self {
+        match random.below(5) {
             0 => Self::Kept,
             1 => Self::Lost,
             _ => Self::Mixed,
@@ -96,34 +96,34 @@ impl Inode {
 
     /// Models a failed sync on Linux: the pages are marked clean whether or not they were written.
     /// Readers still see them, and the next sync succeeds without writing them.
-    pub(crate) fn fail_sync(&mut self, chance: &mut Chance) {
-        self.apply_by_chance(chance, CrashOutcome::Mixed);
+    pub(crate) fn fail_sync(&mut self, random: &mut Random) {
+        self.apply_by_chance(random, CrashOutcome::Mixed);
         self.dirty.clear();
         self.cut_to = None;
     }
 
     /// Applies a power failure, and returns the number of unsynced changes that were at risk.
-    pub(crate) fn lose_power(&mut self, chance: &mut Chance, fate: CrashOutcome) -> usize {
+    pub(crate) fn lose_power(&mut self, random: &mut Random, crash_outcome: CrashOutcome) -> usize {
         let endangered = self.changes.len();
-        self.apply_by_chance(chance, fate);
+        self.apply_by_chance(random, crash_outcome);
         self.dirty.clear();
         self.cut_to = None;
         self.cached = self.durable.clone();
         endangered
     }
 
-    fn apply_by_chance(&mut self, chance: &mut Chance, fate: CrashOutcome) {
+    fn apply_by_chance(&mut self, random: &mut Random, crash_outcome: CrashOutcome) {
         for change in std::mem::take(&mut self.changes) {
-            let draw = if fate == CrashOutcome::Mixed { chance.below(4) } else { 0 };
+            let draw = if crash_outcome == CrashOutcome::Mixed { random.below(4) } else { 0 };
             match change {
-                _ if fate == CrashOutcome::Lost || draw == 1 => {}
+                _ if crash_outcome == CrashOutcome::Lost || draw == 1 => {}
                 Change::Len(len) => self.durable.set_len(len),
                 Change::Write { offset, bytes } => match draw {
                     2 => {
-                        let torn = bytes.get(..chance.index(bytes.len())).unwrap_or_default();
+                        let torn = bytes.get(..random.index(bytes.len())).unwrap_or_default();
                         self.durable.write(torn, offset);
                     }
-                    3 => self.write_sectors(chance, &bytes, offset),
+                    3 => self.write_sectors(random, &bytes, offset),
                     _ => self.durable.write(&bytes, offset),
                 },
             }
@@ -132,13 +132,13 @@ impl Inode {
 
     /// Persists a random subset of a write's sectors or pages. Their boundaries are aligned to the
     /// device, not to the write.
-    fn write_sectors(&mut self, chance: &mut Chance, bytes: &[u8], offset: u64) {
-        let unit = if chance.one_in(2) { SECTOR } else { PAGE };
+    fn write_sectors(&mut self, random: &mut Random, bytes: &[u8], offset: u64) {
+        let unit = if random.one_in(2) { SECTOR } else { PAGE };
         let (mut at, mut rest) = (offset, bytes);
         while !rest.is_empty() {
             let within = usize::try_from(at % unit as u64).unwrap_or(0);
             let (part, behind) = rest.split_at(rest.len().min(unit - within));
-            if chance.one_in(2) {
+            if random.one_in(2) {
                 self.durable.write(part, at);
             }
             at += part.len() as u64;
@@ -147,7 +147,7 @@ impl Inode {
     }
 
     /// Fills one sector of the last synced write with zeros, but not its last one.
-    pub(crate) fn lose_sector(&mut self, chance: &mut Chance) -> Option<u64> {
+    pub(crate) fn lose_sector(&mut self, random: &mut Random) -> Option<u64> {
         let (_, from, len) = self.last_synced?;
         let mut bytes = vec![0; len];
         self.durable.read(&mut bytes, from);
@@ -155,7 +155,7 @@ impl Inode {
         let end = from + bytes.iter().rposition(|byte| *byte != 0)? as u64;
         let sector = SECTOR as u64;
         let (first, last) = (from.div_ceil(sector), end / sector);
-        let lost = first + chance.below(last.checked_sub(first).filter(|count| *count > 0)?);
+        let lost = first + random.below(last.checked_sub(first).filter(|count| *count > 0)?);
         for content in [&mut self.durable, &mut self.cached] {
             content.write(&[0; SECTOR], lost * sector);
         }
@@ -163,10 +163,10 @@ impl Inode {
     }
 
     /// Changes one bit, in the durable content and in the cache.
-    pub(crate) fn flip(&mut self, chance: &mut Chance) -> Option<u64> {
+    pub(crate) fn flip(&mut self, random: &mut Random) -> Option<u64> {
         let pages = self.durable.written();
-        let offset = chance.pick(&pages)? + chance.below(4096);
-        let bit = chance.below(8);
+        let offset = random.pick(&pages)? + random.below(4096);
+        let bit = random.below(8);
         if !self.durable.flip(offset, bit) {
             return None;
         }
@@ -186,10 +186,10 @@ mod tests {
         let (offset, len) = (1_234_u64, 20_000);
         let mut some_lost = false;
         for seed in 0..200 {
-            let (mut chance, mut inode) = (Chance::new(seed, "disk"), Inode::default());
+            let (mut random, mut inode) = (Random::new(seed, "disk"), Inode::default());
             inode.set_len(64 * 1024);
             inode.sync(1);
-            inode.write_sectors(&mut chance, &vec![7; len], offset);
+            inode.write_sectors(&mut random, &vec![7; len], offset);
             let mut bytes = vec![0; 64 * 1024];
             assert_eq!(inode.durable.read(&mut bytes, 0), bytes.len());
             let (from, to) = (1_234, 1_234 + len);
@@ -210,14 +210,14 @@ mod tests {
     fn a_sector_that_is_lost_lies_in_the_last_synced_write_and_is_not_its_end() {
         let mut lost = BTreeSet::new();
         for seed in 0..100 {
-            let (mut chance, mut inode) = (Chance::new(seed, "disk"), Inode::default());
+            let (mut random, mut inode) = (Random::new(seed, "disk"), Inode::default());
             inode.write(&[7; 1_000], 0);
             inode.sync(1);
             inode.write(&[&[8; 2_000][..], &[0; 1_500]].concat(), 1_000);
             inode.sync(2);
             inode.write(&[9; 5_000], 3_000);
-            inode.lose_power(&mut chance, CrashOutcome::Lost);
-            lost.extend(inode.lose_sector(&mut chance));
+            inode.lose_power(&mut random, CrashOutcome::Lost);
+            lost.extend(inode.lose_sector(&mut random));
             let mut bytes = vec![1; 3_000];
             assert_eq!(inode.cached.read(&mut bytes, 0), 3_000);
             assert_eq!(bytes.iter().filter(|byte| **byte == 0).count(), SECTOR);

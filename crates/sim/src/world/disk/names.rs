@@ -6,7 +6,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use super::inode::CrashOutcome;
-use crate::world::rng::Chance;
+use crate::world::rng::Random;
 
 /// A file's number.
 pub(crate) type InodeId = u64;
@@ -83,13 +83,13 @@ impl Change {
 
 /// The cached and durable directory trees of one host, and the unsynced changes between them.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Names {
+pub(crate) struct DirectoryState {
     now: Tree,
     durable: Tree,
     changes: Vec<Change>,
 }
 
-impl Names {
+impl DirectoryState {
     pub(crate) fn get(&self, path: &Path) -> Option<InodeId> {
         self.now.files.get(path).copied()
     }
@@ -191,15 +191,15 @@ impl Names {
 
     /// Applies a power failure, and returns the number of changes at risk. With a journal, a prefix
     /// of the unsynced changes survives. Without one, any subset may survive.
-    pub(crate) fn lose_power(&mut self, chance: &mut Chance, fate: CrashOutcome) -> usize {
+    pub(crate) fn lose_power(&mut self, random: &mut Random, crash_outcome: CrashOutcome) -> usize {
         let changes = std::mem::take(&mut self.changes);
-        let in_order = chance.one_in(2).then(|| chance.index(changes.len() + 1));
+        let in_order = random.one_in(2).then(|| random.index(changes.len() + 1));
         for (number, change) in changes.iter().enumerate() {
-            let kept = match (fate, in_order) {
+            let kept = match (crash_outcome, in_order) {
                 (CrashOutcome::Kept, _) => true,
                 (CrashOutcome::Lost, _) => false,
                 (CrashOutcome::Mixed, Some(prefix)) => number < prefix,
-                (CrashOutcome::Mixed, None) => chance.one_in(2),
+                (CrashOutcome::Mixed, None) => random.one_in(2),
             };
             if kept {
                 self.durable.apply(change);

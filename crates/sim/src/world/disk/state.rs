@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use super::device::Device;
 use crate::world::host::HostId;
-use crate::world::rng::Chance;
+use crate::world::rng::Random;
 
 /// The disks of all hosts.
 pub(crate) struct Disks {
@@ -18,8 +18,8 @@ impl Disks {
     }
 
     pub(crate) fn add(&mut self, host: HostId) {
-        let chance = Chance::new(self.seed, &format!("disk {}", host.0));
-        self.hosts.insert(host, Device::new(chance));
+        let random = Random::new(self.seed, &format!("disk {}", host.0));
+        self.hosts.insert(host, Device::new(random));
     }
 
     pub(crate) fn release_locks(&mut self, host: HostId) {

@@ -11,10 +11,10 @@ use quorate_env::disk::{read_file, replace_file};
 use quorate_env::{Disk, Env, OpenMode};
 
 use crate::world::lock::lock;
-use crate::world::{Ending, HostId, Kill, Recording, World};
+use crate::world::{ExitReason, HostId, KillMode, TraceMode, World};
 
 fn world(seed: u64) -> (World, HostId, Env) {
-    let mut world = World::new(seed, Recording::Digest);
+    let mut world = World::new(seed, TraceMode::Digest);
     let host = world.add_host("n1");
     let env = boot(&mut world, host);
     env.disk.create_dir_all(Path::new("/data")).unwrap();
@@ -41,7 +41,7 @@ fn synced_bytes_under_a_synced_name_survive_every_loss_of_power() {
         let (mut world, host, env) = world(seed);
         write(&*env.disk, b"kept").sync_data().unwrap();
         env.disk.sync_dir(Path::new("/data")).unwrap();
-        world.kill(host, Kill::Power);
+        world.kill(host, KillMode::Power);
         let env = boot(&mut world, host);
         assert_eq!(read_file(&*env.disk, Path::new(FILE)).unwrap(), b"kept");
     }
@@ -57,7 +57,7 @@ fn unsynced_bytes_are_kept_lost_or_torn() {
         env.disk.sync_dir(Path::new("/data")).unwrap();
         file.write_at(&[IoSlice::new(b"new"), IoSlice::new(b" new new")], 0).unwrap();
         assert_eq!(read_file(&*env.disk, Path::new(FILE)).unwrap(), b"new new new");
-        world.kill(host, Kill::Power);
+        world.kill(host, KillMode::Power);
         assert!(file.sync_data().is_err(), "the process is dead");
         let env = boot(&mut world, host);
         found.insert(read_file(&*env.disk, Path::new(FILE)).unwrap());
@@ -70,10 +70,10 @@ fn unsynced_bytes_are_kept_lost_or_torn() {
 fn killed_process_leaves_its_unsynced_bytes_to_the_kernel() {
     let (mut world, host, env) = world(1);
     drop(write(&*env.disk, b"cached"));
-    world.kill(host, Kill::Process);
+    world.kill(host, KillMode::Process);
     let env = boot(&mut world, host);
     assert_eq!(read_file(&*env.disk, Path::new(FILE)).unwrap(), b"cached");
-    world.kill(host, Kill::Process);
+    world.kill(host, KillMode::Process);
     world.power_off(host);
 }
 
@@ -83,7 +83,7 @@ fn unsynced_names_are_kept_or_lost() {
     for seed in 0..100 {
         let (mut world, host, env) = world(seed);
         write(&*env.disk, b"x").sync_all().unwrap();
-        world.kill(host, Kill::Power);
+        world.kill(host, KillMode::Power);
         let env = boot(&mut world, host);
         found.insert(env.disk.exists(Path::new(FILE)).unwrap());
     }
@@ -98,7 +98,7 @@ fn replaced_file_holds_old_or_new_wherever_the_power_fails() {
         replace_file(&*env.disk, Path::new(FILE), b"old").unwrap();
         world.disk(host).fail_power_after(1 + seed % 8);
         let acknowledged = replace_file(&*env.disk, Path::new(FILE), b"newer").is_ok();
-        world.kill(host, Kill::Power);
+        world.kill(host, KillMode::Power);
         world.disk(host).repair();
         let env = boot(&mut world, host);
         let bytes = read_file(&*env.disk, Path::new(FILE)).unwrap();
@@ -125,7 +125,7 @@ fn power_fails_at_the_chosen_operation_and_the_process_ends() {
     });
     world.disk(host).fail_power_after(5);
     assert!(!world.run_for(Duration::from_secs(1)));
-    assert_eq!(world.take_ending(), Some((host, Ending::PowerFailed)));
+    assert_eq!(world.take_ending(), Some((host, ExitReason::PowerFailed)));
     assert_eq!(reached.get(), 4);
     assert!(!world.is_up(host));
 }
@@ -141,7 +141,7 @@ fn failed_sync_loses_bytes_that_readers_still_see() {
         assert!(file.sync_data().is_err());
         assert!(file.sync_data().is_ok(), "the kernel forgets");
         assert_eq!(read_file(&*env.disk, Path::new(FILE)).unwrap(), b"doubt");
-        world.kill(host, Kill::Power);
+        world.kill(host, KillMode::Power);
         let env = boot(&mut world, host);
         if read_file(&*env.disk, Path::new(FILE)).unwrap() != b"doubt" {
             lost += 1;
@@ -195,7 +195,7 @@ fn flipped_bit_is_permanent() {
     replace_file(&*env.disk, Path::new(FILE), &[0x55; 4096]).unwrap();
     drop(file);
     assert!(world.disk(host).flip_bit(Path::new(FILE)).is_some());
-    world.kill(host, Kill::Power);
+    world.kill(host, KillMode::Power);
     let env = boot(&mut world, host);
     let bytes = read_file(&*env.disk, Path::new(FILE)).unwrap();
     let flipped: u32 = bytes.iter().map(|byte| (byte ^ 0x55).count_ones()).sum();
@@ -227,7 +227,7 @@ fn directory_rename_is_kept_or_lost_together_with_its_files() {
         env.disk.rename(Path::new("/data/log"), Path::new("/data/old")).unwrap();
         assert_eq!(env.disk.list(Path::new("/data")).unwrap(), ["old/"]);
         assert_eq!(env.disk.list(Path::new("/data/old")).unwrap(), ["1"]);
-        world.kill(host, Kill::Power);
+        world.kill(host, KillMode::Power);
         let env = boot(&mut world, host);
         let names = env.disk.list(Path::new("/data")).unwrap();
         let file = Path::new("/data").join(&names[0]).join("1");

@@ -10,13 +10,13 @@ use quorate_env::Stream;
 
 use super::id::{DialId, Side};
 use super::stream::SimStream;
-use crate::world::host::Life;
+use crate::world::host::Incarnation;
 use crate::world::shared::Shared;
 
 /// The future of a connection attempt.
 pub(crate) struct SimConnecting {
     pub(crate) shared: Arc<Shared>,
-    pub(crate) life: Arc<Life>,
+    pub(crate) life: Arc<Incarnation>,
     pub(crate) dial: DialId,
 }
 

@@ -7,12 +7,12 @@ use std::task::{Poll, Waker};
 
 use quorate_env::peer::PeerState;
 
-use super::event::WireEvent;
+use super::event::NetEvent;
 use super::id::{ConnectionId, Side};
 use super::labelled::Label;
-use super::tap::Tap;
+use super::tap::FrameParser;
 use super::turn::DeferredActions;
-use super::wire::{RETRANSMIT_MAX, Wire};
+use super::wire::{NetState, RETRANSMIT_MAX};
 use crate::world::host::HostId;
 use crate::world::rng::fold;
 use crate::world::time::SimTime;
@@ -113,14 +113,14 @@ pub(crate) struct Connection {
     dialer: End,
     acceptor: End,
     /// Parses the frames that the dialer sends.
-    tap: Tap,
+    tap: FrameParser,
     label: Label,
 }
 
 impl Connection {
     pub(crate) fn new(dialer: (HostId, String), acceptor: (HostId, String), label: Label) -> Self {
         let (dialer, acceptor) = (End::new(dialer.0, dialer.1), End::new(acceptor.0, acceptor.1));
-        Self { dialer, acceptor, tap: Tap::default(), label }
+        Self { dialer, acceptor, tap: FrameParser::default(), label }
     }
 
     pub(crate) fn end(&self, side: Side) -> &End {
@@ -143,7 +143,7 @@ impl Connection {
     }
 }
 
-impl Wire {
+impl NetState {
     fn send(&mut self, turn: &mut DeferredActions, id: ConnectionId, from: Side, packet: Packet) {
         let Some(connection) = self.connections.get_mut(&id) else { return };
         let names = match &packet {
@@ -164,7 +164,7 @@ impl Wire {
         let at = (turn.now + latency).max(inbox.last_at.max(turn.now) + busy_for);
         inbox.last_at = at;
         if inbox.under_way.is_empty() && !inbox.stalled {
-            turn.later(at - turn.now, WireEvent::Deliver(id, from.other()));
+            turn.later(at - turn.now, NetEvent::Deliver(id, from.other()));
         }
         inbox.under_way.push_back((at, packet));
     }
@@ -184,7 +184,7 @@ impl Wire {
             // A host without power sends nothing. A powered host responds with a reset.
             if self.plugs.get(&this.host).is_some_and(|plug| plug.powered) {
                 let after = self.links.latency(this.host, other.host);
-                turn.later(after, WireEvent::Reset(id, side.other()));
+                turn.later(after, NetEvent::Reset(id, side.other()));
             }
             return;
         }
@@ -202,7 +202,7 @@ impl Wire {
             }
         }
         if let Some((at, _)) = inbox.under_way.front() {
-            turn.later(*at - turn.now, WireEvent::Deliver(id, side));
+            turn.later(*at - turn.now, NetEvent::Deliver(id, side));
         }
         turn.wake(&mut this.reader);
     }
@@ -244,8 +244,8 @@ impl Wire {
             turn.dropped.extend(this.reader.replace(waker.clone()));
             return Poll::Pending;
         }
-        if self.chance.one_in(SHORT_ONE_IN) {
-            len = 1 + self.chance.index(len);
+        if self.random.one_in(SHORT_ONE_IN) {
+            len = 1 + self.random.index(len);
         }
         let bytes = inbox.arrived.make_contiguous().split_at(len).0.to_vec();
         inbox.arrived.drain(..len);
@@ -281,8 +281,8 @@ impl Wire {
             turn.dropped.extend(this.writer.replace(waker.clone()));
             return Poll::Pending;
         }
-        if len > 1 && self.chance.one_in(SHORT_ONE_IN) {
-            len = 1 + self.chance.index(len);
+        if len > 1 && self.random.one_in(SHORT_ONE_IN) {
+            len = 1 + self.random.index(len);
         }
         let taken = bytes.get(..len).unwrap_or_default();
         if !taken.is_empty() {
@@ -328,7 +328,7 @@ impl Wire {
             self.connections.remove(&id);
         } else if unread {
             let after = self.links.latency(hosts.0, hosts.1);
-            turn.later(after, WireEvent::Reset(id, side.other()));
+            turn.later(after, NetEvent::Reset(id, side.other()));
         } else if !broken {
             self.finish(turn, id, side);
         }
@@ -345,18 +345,18 @@ impl Wire {
                 let (this, other) = connection.ends(side);
                 let is_healed = this.host == to && other.host == from;
                 if is_healed && std::mem::take(&mut this.inbox.is_reset_stalled) {
-                    turn.later(RETRANSMIT_MAX, WireEvent::Reset(*id, side));
+                    turn.later(RETRANSMIT_MAX, NetEvent::Reset(*id, side));
                 }
                 if is_healed && this.inbox.stalled {
                     this.inbox.stalled = false;
-                    if self.chance.one_in(4) {
+                    if self.random.one_in(4) {
                         this.fail(turn);
-                        turn.later(RETRANSMIT_MAX, WireEvent::Reset(*id, side.other()));
+                        turn.later(RETRANSMIT_MAX, NetEvent::Reset(*id, side.other()));
                     } else {
                         let least = std::time::Duration::from_millis(1);
-                        let after = self.chance.duration(least..RETRANSMIT_MAX);
+                        let after = self.random.duration(least..RETRANSMIT_MAX);
                         this.inbox.last_at = this.inbox.last_at.max(turn.now + after);
-                        turn.later(after, WireEvent::Deliver(*id, side));
+                        turn.later(after, NetEvent::Deliver(*id, side));
                     }
                 }
                 // Acknowledgements go from the reader, here `this`, to the writer.
@@ -384,13 +384,13 @@ impl Wire {
             }
             dialer.fail(turn);
             let inbox = &mut acceptor.inbox;
-            let after = self.chance.duration(std::time::Duration::ZERO..late);
+            let after = self.random.duration(std::time::Duration::ZERO..late);
             for (at, _) in &mut inbox.under_way {
                 *at = *at + after;
             }
             inbox.last_at = inbox.last_at.max(turn.now) + after;
             let over = inbox.last_at - turn.now + RETRANSMIT_MAX;
-            turn.later(over, WireEvent::Reset(*id, Side::Acceptor));
+            turn.later(over, NetEvent::Reset(*id, Side::Acceptor));
         }
     }
 

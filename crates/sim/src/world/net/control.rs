@@ -6,17 +6,17 @@ use crate::world::shared::Shared;
 
 /// A test's handle for injecting network faults.
 #[derive(Clone, Copy)]
-pub struct WireControl<'a> {
+pub struct NetControl<'a> {
     shared: &'a Shared,
 }
 
-impl std::fmt::Debug for WireControl<'_> {
+impl std::fmt::Debug for NetControl<'_> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str("NetControl")
     }
 }
 
-impl<'a> WireControl<'a> {
+impl<'a> NetControl<'a> {
     pub(crate) fn new(shared: &'a Shared) -> Self {
         Self { shared }
     }
@@ -40,7 +40,7 @@ impl<'a> WireControl<'a> {
         self.heal_for(None, from, to);
     }
 
-    /// Ends one cut of [`WireControl::cut_for`].
+    /// Ends one cut of [`NetControl::cut_for`].
     pub fn heal_for(self, only: Option<Label>, from: HostId, to: HostId) {
         self.shared.turn(|wire, turn| {
             if wire.links.heal((from, to, only)) {
@@ -95,7 +95,7 @@ impl<'a> WireControl<'a> {
         });
     }
 
-    /// Ends the effect of one call of [`WireControl::slow`] with the same `factor`.
+    /// Ends the effect of one call of [`NetControl::slow`] with the same `factor`.
     pub fn hasten(self, from: HostId, to: HostId, factor: u32) {
         self.shared.turn(|wire, turn| {
             turn.tell(from, format!("no longer {factor} times as slow to {to}"));
@@ -112,12 +112,12 @@ impl<'a> WireControl<'a> {
         });
     }
 
-    /// Like [`WireControl::break_late`], but waits until there are bytes in flight to delay.
+    /// Like [`NetControl::break_late`], but waits until there are bytes in flight to delay.
     pub fn break_late_when_sent(self, from: HostId, to: HostId, late: std::time::Duration) {
         self.shared.turn(|wire, _| wire.late.insert((from, to), late));
     }
 
-    /// How often connections have broken because of [`WireControl::break_late_when_sent`].
+    /// How often connections have broken because of [`NetControl::break_late_when_sent`].
     pub fn late_breaks(self) -> u64 {
         self.shared.turn(|wire, _| wire.late_breaks)
     }
@@ -132,7 +132,7 @@ impl<'a> WireControl<'a> {
         });
     }
 
-    /// How often [`WireControl::repeat_frames`] has repeated frames.
+    /// How often [`NetControl::repeat_frames`] has repeated frames.
     pub fn repeated(self) -> u64 {
         self.shared.turn(|wire, _| wire.repeated)
     }

@@ -6,11 +6,11 @@ use std::task::{Poll, Waker};
 use std::time::Duration;
 
 use super::connection::Connection;
-use super::event::WireEvent;
+use super::event::NetEvent;
 use super::id::{ConnectionId, DialId, Side};
 use super::labelled::{self, Label};
 use super::turn::DeferredActions;
-use super::wire::Wire;
+use super::wire::NetState;
 use crate::world::host::HostId;
 
 /// How many connections may wait to be accepted. Further attempts get no answer.
@@ -33,7 +33,7 @@ pub(crate) struct Dial {
     pub(crate) waker: Option<Waker>,
 }
 
-impl Wire {
+impl NetState {
     pub(crate) fn dial(
         &mut self,
         turn: &mut DeferredActions,
@@ -46,7 +46,7 @@ impl Wire {
         let dial =
             Dial { from, to, port, label, attempts: 0, outcome: None, known: false, waker: None };
         self.dials.insert(id, dial);
-        turn.later(self.links.latency(from, to), WireEvent::Syn(id));
+        turn.later(self.links.latency(from, to), NetEvent::Syn(id));
         turn.tell(from, format!("dial {id} {to}:{port}"));
         Ok(id)
     }
@@ -67,7 +67,7 @@ impl Wire {
         let after = match outcome {
             Some(_) => self.links.latency(to, from),
             None if attempts < ATTEMPTS_MAX => {
-                turn.later(RETRY * (1 << (attempts - 1)), WireEvent::Syn(id));
+                turn.later(RETRY * (1 << (attempts - 1)), NetEvent::Syn(id));
                 return;
             }
             None => RETRY * (1 << (attempts - 1)),
@@ -76,7 +76,7 @@ impl Wire {
         if let Some(dial) = self.dials.get_mut(&id) {
             dial.outcome = Some(outcome.unwrap_or(Err(io::ErrorKind::TimedOut)));
         }
-        turn.later(after, WireEvent::Dialed(id));
+        turn.later(after, NetEvent::Dialed(id));
     }
 
     fn establish(

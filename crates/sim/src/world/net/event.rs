@@ -5,7 +5,7 @@ use super::id::{ConnectionId, DialId, Side};
 
 /// An event in the network.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum WireEvent {
+pub(crate) enum NetEvent {
     /// An attempt to connect reaches its target.
     Syn(DialId),
     /// The answer to an attempt has arrived.

@@ -11,15 +11,15 @@ use quorate_env::{Listener, Net};
 pub type Label = u16;
 
 /// Wraps a process's network so that the connections opened through it carry a label.
-pub struct Labelled(pub Arc<dyn Net>, pub Label);
+pub struct LabelledNet(pub Arc<dyn Net>, pub Label);
 
-impl std::fmt::Debug for Labelled {
+impl std::fmt::Debug for LabelledNet {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "LabelledNet({})", self.1)
     }
 }
 
-impl Net for Labelled {
+impl Net for LabelledNet {
     fn listen(&self, addr: &str) -> io::Result<Box<dyn Listener>> {
         self.0.listen(addr)
     }

@@ -6,45 +6,45 @@ use std::time::Duration;
 
 use super::labelled::Label;
 use crate::world::host::HostId;
-use crate::world::overlap::Overlap;
-use crate::world::rng::Chance;
+use crate::world::overlap::ActiveFaults;
+use crate::world::rng::Random;
 
 /// One in this many packets is delayed as if it had been lost and retransmitted.
 const LATE_ONE_IN: u64 = 300;
 
 /// A cut link: its source, its target, and the label of the affected connections (`None` for all).
-pub(crate) type Cut = (HostId, HostId, Option<Label>);
+pub(crate) type CutLink = (HostId, HostId, Option<Label>);
 
-struct Pace {
+struct LinkSpeed {
     base_us: u64,
     /// If set, every message takes exactly this long.
     distance: Option<Duration>,
     /// If set, each connection carries this many bytes a second.
     rate: Option<u64>,
-    slow: Overlap<u32>,
+    slow: ActiveFaults<u32>,
 }
 
 /// All links, by direction.
 pub(crate) struct Links {
-    chance: Chance,
-    paces: BTreeMap<(HostId, HostId), Pace>,
+    random: Random,
+    paces: BTreeMap<(HostId, HostId), LinkSpeed>,
     /// The number of overlapping cuts of each link.
-    cuts: BTreeMap<Cut, u32>,
+    cuts: BTreeMap<CutLink, u32>,
 }
 
 impl Links {
     pub(crate) fn new(seed: u64) -> Self {
-        let chance = Chance::new(seed, "links");
-        Self { chance, paces: BTreeMap::new(), cuts: BTreeMap::new() }
+        let random = Random::new(seed, "links");
+        Self { random, paces: BTreeMap::new(), cuts: BTreeMap::new() }
     }
 
     /// Returns the speed settings of a link. Each direction of each link has its own random
     /// latency.
-    fn pace(&mut self, from: HostId, to: HostId) -> &mut Pace {
-        let chance = &mut self.chance;
+    fn pace(&mut self, from: HostId, to: HostId) -> &mut LinkSpeed {
+        let random = &mut self.random;
         self.paces.entry((from, to)).or_insert_with(|| {
-            let base_us = if from == to { 10 } else { chance.within(60..800) };
-            Pace { distance: None, rate: None, base_us, slow: Overlap::default() }
+            let base_us = if from == to { 10 } else { random.within(60..800) };
+            LinkSpeed { distance: None, rate: None, base_us, slow: ActiveFaults::default() }
         })
     }
 
@@ -54,9 +54,9 @@ impl Links {
             return distance;
         }
         let (base_us, factor) = (pace.base_us, pace.slow.factor());
-        let mut us = base_us + self.chance.below(base_us);
-        if from != to && self.chance.one_in(LATE_ONE_IN) {
-            us += self.chance.within(1_000..200_000);
+        let mut us = base_us + self.random.below(base_us);
+        if from != to && self.random.one_in(LATE_ONE_IN) {
+            us += self.random.within(1_000..200_000);
         }
         Duration::from_micros(us) * factor
     }
@@ -94,7 +94,7 @@ impl Links {
     }
 
     /// Adds a cut; false when the link was cut before. A host can't be cut off from itself.
-    pub(crate) fn cut(&mut self, cut @ (from, to, _): Cut) -> bool {
+    pub(crate) fn cut(&mut self, cut @ (from, to, _): CutLink) -> bool {
         if from == to {
             return false;
         }
@@ -104,7 +104,7 @@ impl Links {
     }
 
     /// Ends one cut; true when it was the last one.
-    pub(crate) fn heal(&mut self, cut: Cut) -> bool {
+    pub(crate) fn heal(&mut self, cut: CutLink) -> bool {
         let Some(cuts) = self.cuts.get_mut(&cut) else { return false };
         *cuts -= 1;
         let last = *cuts == 0;
@@ -115,7 +115,7 @@ impl Links {
     }
 
     /// Every cut link, once for each of its cuts.
-    pub(crate) fn cuts(&self) -> Vec<Cut> {
+    pub(crate) fn cuts(&self) -> Vec<CutLink> {
         let times = |count: u32| usize::try_from(count).unwrap_or(0);
         self.cuts.iter().flat_map(|(link, count)| vec![*link; times(*count)]).collect()
     }

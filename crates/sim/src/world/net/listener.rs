@@ -8,12 +8,12 @@ use quorate_env::{Listener, Stream};
 
 use super::id::Side;
 use super::stream::SimStream;
-use crate::world::host::Life;
+use crate::world::host::Incarnation;
 use crate::world::shared::Shared;
 
 pub(crate) struct SimListener {
     pub(crate) shared: Arc<Shared>,
-    pub(crate) life: Arc<Life>,
+    pub(crate) life: Arc<Incarnation>,
     pub(crate) port: u16,
     pub(crate) addr: String,
 }

@@ -10,13 +10,13 @@ use quorate_env::peer::PeerState;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use super::id::{ConnectionId, Side};
-use crate::world::host::Life;
+use crate::world::host::Incarnation;
 use crate::world::lock::lock;
 use crate::world::shared::Shared;
 
 pub(crate) struct SimStream {
     shared: Arc<Shared>,
-    life: Arc<Life>,
+    life: Arc<Incarnation>,
     connection: ConnectionId,
     side: Side,
     local: String,
@@ -26,7 +26,7 @@ pub(crate) struct SimStream {
 impl SimStream {
     pub(crate) fn new(
         shared: &Arc<Shared>,
-        life: &Arc<Life>,
+        life: &Arc<Incarnation>,
         connection: ConnectionId,
         side: Side,
     ) -> Self {

@@ -31,20 +31,20 @@ enum Stage {
 
 /// The parser state for one direction of one connection.
 #[derive(Debug)]
-pub(crate) struct Tap {
+pub(crate) struct FrameParser {
     stage: Stage,
     buffer: Vec<u8>,
     /// The last complete frames.
     pub(crate) recent: VecDeque<Vec<u8>>,
 }
 
-impl Default for Tap {
+impl Default for FrameParser {
     fn default() -> Self {
         Self { stage: Stage::Magic, buffer: Vec::new(), recent: VecDeque::new() }
     }
 }
 
-impl Tap {
+impl FrameParser {
     /// Reads `bytes`, and returns the names of the frames that end in them.
     pub(crate) fn hear(&mut self, bytes: &[u8]) -> Vec<&'static str> {
         let mut names = Vec::new();
@@ -178,7 +178,7 @@ mod tests {
         ]
         .concat();
         for piece in 1..said.len() {
-            let mut tap = Tap::default();
+            let mut tap = FrameParser::default();
             let names: Vec<_> = said.chunks(piece).flat_map(|bytes| tap.hear(bytes)).collect();
             assert_eq!(names, ["append", "beat", "forward", "vote"], "{piece}");
             assert!(tap.is_between_frames());
@@ -188,7 +188,7 @@ mod tests {
 
     #[test]
     fn client_connections_are_not_parsed() {
-        let mut tap = Tap::default();
+        let mut tap = FrameParser::default();
         assert!(tap.hear(&[b'*'; 100]).is_empty() && tap.buffer.is_empty());
         assert!(!tap.is_between_frames());
     }

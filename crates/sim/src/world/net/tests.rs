@@ -9,7 +9,7 @@ use std::time::Duration;
 use quorate_env::{Env, Stream};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use crate::world::{HostId, Kill, Recording, World};
+use crate::world::{HostId, KillMode, TraceMode, World};
 
 async fn accept(env: &Env, addr: &str) -> Box<dyn Stream> {
     let mut listener = env.net.listen(addr).unwrap();
@@ -26,7 +26,7 @@ type Journal = Rc<RefCell<Vec<String>>>;
 
 /// There is an echo server on n1. n2 sends a line every 100 ms and notes the answers.
 fn echo(seed: u64) -> (World, HostId, HostId, Journal) {
-    let mut world = World::new(seed, Recording::Digest);
+    let mut world = World::new(seed, TraceMode::Digest);
     let (server, client) = (world.add_host("n1"), world.add_host("n2"));
     start_server(&mut world, server);
     let journal = Journal::default();
@@ -134,7 +134,7 @@ fn link_that_was_cut_twice_is_healed_by_the_second_heal() {
 fn killed_process_breaks_its_connections_and_refuses_new_ones() {
     let (mut world, server, client, journal) = echo(1);
     world.run_for(seconds(2));
-    world.kill(server, Kill::Process);
+    world.kill(server, KillMode::Process);
     world.run_for(seconds(2));
     let last = journal.borrow().last().unwrap().clone();
     assert!(["ConnectionReset", "UnexpectedEof", "BrokenPipe"].contains(&&*last), "{last}");
@@ -146,7 +146,7 @@ fn reset_waits_for_a_cut_link_without_any_events() {
     let (mut world, server, client, journal) = echo(1);
     world.run_for(seconds(2));
     world.wire().cut(server, client);
-    world.kill(server, Kill::Power);
+    world.kill(server, KillMode::Power);
     start_server(&mut world, server);
     world.run_for(seconds(2));
     let (steps, lines) = (world.steps(), journal.borrow().len());
@@ -162,7 +162,7 @@ fn reset_waits_for_a_cut_link_without_any_events() {
 fn peers_of_a_dead_machine_hear_nothing_until_it_is_back() {
     let (mut world, server, client, journal) = echo(2);
     world.run_for(seconds(2));
-    world.kill(server, Kill::Power);
+    world.kill(server, KillMode::Power);
     world.run_for(seconds(1));
     let before = journal.borrow().len();
     world.run_for(seconds(60));
@@ -170,7 +170,7 @@ fn peers_of_a_dead_machine_hear_nothing_until_it_is_back() {
     start_server(&mut world, server);
     world.run_for(seconds(1));
     assert_eq!(journal.borrow().last().unwrap(), "ConnectionReset");
-    world.kill(server, Kill::Power);
+    world.kill(server, KillMode::Power);
     assert_eq!(connect(&mut world, client, seconds(3)), None, "no answer yet");
     assert_eq!(connect(&mut world, client, seconds(16)), Some(Some(ErrorKind::TimedOut)));
 }
@@ -193,7 +193,7 @@ fn connect(world: &mut World, client: HostId, limit: Duration) -> Option<Option<
 
 #[test]
 fn writer_waits_when_nobody_reads() {
-    let mut world = World::new(3, Recording::Digest);
+    let mut world = World::new(3, TraceMode::Digest);
     let (server, client) = (world.add_host("n1"), world.add_host("n2"));
     world.start(server, |env| {
         Box::pin(async move {
@@ -217,7 +217,7 @@ fn writer_waits_when_nobody_reads() {
 
 #[test]
 fn port_can_be_bound_once_and_again_after_a_restart() {
-    let mut world = World::new(4, Recording::Digest);
+    let mut world = World::new(4, TraceMode::Digest);
     let host = world.add_host("n1");
     let boot = |world: &mut World| {
         world.start(host, |_| Box::pin(std::future::pending()));

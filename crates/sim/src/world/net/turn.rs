@@ -4,21 +4,21 @@
 use std::task::Waker;
 use std::time::Duration;
 
-use super::event::WireEvent;
+use super::event::NetEvent;
 use crate::world::host::HostId;
 use crate::world::time::SimTime;
 
 /// The actions that result from a network operation. They run after the network's lock is released.
 pub(crate) struct DeferredActions {
     pub(super) now: SimTime,
-    pub(super) later: Vec<(Duration, WireEvent)>,
+    pub(super) later: Vec<(Duration, NetEvent)>,
     pub(super) woken: Vec<Waker>,
     pub(super) dropped: Vec<Waker>,
     pub(super) told: Vec<(HostId, String)>,
 }
 
 impl DeferredActions {
-    pub(super) fn later(&mut self, after: Duration, event: WireEvent) {
+    pub(super) fn later(&mut self, after: Duration, event: NetEvent) {
         self.later.push((after, event));
     }
 

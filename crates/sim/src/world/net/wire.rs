@@ -7,27 +7,27 @@ use std::time::Duration;
 use super::backlog::Backlog;
 use super::connection::Connection;
 use super::dial::Dial;
-use super::event::WireEvent;
+use super::event::NetEvent;
 use super::id::{ConnectionId, DialId, Side};
 use super::labelled::Label;
 use super::link::Links;
 use super::turn::DeferredActions;
-use crate::world::host::{HostId, Kill};
-use crate::world::rng::Chance;
+use crate::world::host::{HostId, KillMode};
+use crate::world::rng::Random;
 
 /// After a link is healed, the longest time until TCP sends again.
 pub(super) const RETRANSMIT_MAX: Duration = Duration::from_millis(400);
 
-pub(super) struct Plug {
+pub(super) struct HostInterface {
     name: String,
     pub(super) powered: bool,
     next_port: u16,
 }
 
 /// The state of the network.
-pub(crate) struct Wire {
-    pub(super) chance: Chance,
-    pub(super) plugs: BTreeMap<HostId, Plug>,
+pub(crate) struct NetState {
+    pub(super) random: Random,
+    pub(super) plugs: BTreeMap<HostId, HostInterface>,
     pub(super) links: Links,
     pub(super) backlogs: BTreeMap<(HostId, u16), Backlog>,
     pub(super) dials: BTreeMap<DialId, Dial>,
@@ -47,10 +47,10 @@ pub(crate) struct Wire {
     pub(super) writes: BTreeMap<HostId, (u64, u64)>,
 }
 
-impl Wire {
+impl NetState {
     pub(crate) fn new(seed: u64) -> Self {
         Self {
-            chance: Chance::new(seed, "wire"),
+            random: Random::new(seed, "wire"),
             plugs: BTreeMap::new(),
             links: Links::new(seed),
             backlogs: BTreeMap::new(),
@@ -66,7 +66,7 @@ impl Wire {
     }
 
     pub(crate) fn add(&mut self, host: HostId, name: &str) {
-        let plug = Plug { name: name.to_owned(), powered: false, next_port: 40_000 };
+        let plug = HostInterface { name: name.to_owned(), powered: false, next_port: 40_000 };
         self.plugs.insert(host, plug);
     }
 
@@ -114,16 +114,16 @@ impl Wire {
             for side in Side::BOTH {
                 let gone = connection.end(side).host == host && connection.end(side).gone;
                 if gone && !connection.end(side.other()).gone {
-                    let after = self.chance.duration(Duration::from_millis(1)..RETRANSMIT_MAX);
-                    turn.later(after, WireEvent::Reset(*id, side.other()));
+                    let after = self.random.duration(Duration::from_millis(1)..RETRANSMIT_MAX);
+                    turn.later(after, NetEvent::Reset(*id, side.other()));
                 }
             }
         }
     }
 
-    pub(super) fn host_down(&mut self, turn: &mut DeferredActions, host: HostId, how: Kill) {
+    pub(super) fn host_down(&mut self, turn: &mut DeferredActions, host: HostId, how: KillMode) {
         if let Some(plug) = self.plugs.get_mut(&host) {
-            plug.powered = how == Kill::Process;
+            plug.powered = how == KillMode::Process;
         }
         for (_, backlog) in self.backlogs.extract_if((host, 0)..=(host, u16::MAX), |_, _| true) {
             turn.dropped.extend(backlog.waker);
@@ -141,8 +141,8 @@ impl Wire {
         for (id, side) in held {
             match how {
                 // The kernel closes all connections of the process.
-                Kill::Process => self.close(turn, id, side),
-                Kill::Power => {
+                KillMode::Process => self.close(turn, id, side),
+                KillMode::Power => {
                     if let Some(connection) = self.connections.get_mut(&id) {
                         connection.ends(side).0.vanish(turn);
                     }

@@ -8,7 +8,7 @@ use quorate_api::shards::{ShardId, Slots, Split};
 use quorate_api::slot::slot;
 use quorate_engine::EngineKind;
 use quorate_sim::resp::Frame;
-use quorate_sim::world::{Kill, Pause};
+use quorate_sim::world::{KillMode, Pause};
 use tokio::io::AsyncWriteExt as _;
 
 use super::{COMMIT_TIME_MAX, SECOND, others, stall_majority, start};
@@ -227,7 +227,7 @@ fn a_member_undoes_a_pop_for_a_node_without_a_replica_that_died_before_the_commi
         Connection::open(&env, &addr).await.ask(&["BLPOP", KEY, "0"]).await
     });
     sim.run_for(SECOND / 20);
-    sim.stop(4, Kill::Process);
+    sim.stop(4, KillMode::Process);
     sim.run_for(SECOND / 20);
     sim.world.wire().heal_all();
     sim.run_for(10 * SECOND);

@@ -4,8 +4,8 @@
 use std::time::Duration;
 
 use quorate_engine::EngineKind;
-use quorate_sim::observe::Hashing;
-use quorate_sim::world::Kill;
+use quorate_sim::observe::HashFrequency;
+use quorate_sim::world::KillMode;
 
 use super::{SECOND, administer, assert_reply, await_format, text};
 use crate::growth_faults::growable;
@@ -26,7 +26,7 @@ fn with_cache_list(shards: u16, policy: &str) -> Sim {
         config.snapshot_log_bytes = 1 << 30;
         config.scrub_every = Duration::from_hours(24);
     });
-    sim.cluster.watch().set_hashing(Hashing::Never);
+    sim.cluster.watch().set_hashing(HashFrequency::Never);
     await_format(&mut sim);
     administer(&mut sim, "CACHE ADD 0/c:");
     assert_reply(&mut sim, &format!("CONFIG SET maxmemory-policy {policy}"), "OK");
@@ -81,7 +81,7 @@ fn a_queue_displaces_the_cache_of_another_shard_while_a_full_node_is_down() {
     let sim = &mut with_cache_list(2, "allkeys-random");
     write_many(sim, "c:{a}", VALUES_MAX);
     sim.run_for(2 * SECOND);
-    sim.stop(3, Kill::Power);
+    sim.stop(3, KillMode::Power);
     sim.run_for(10 * SECOND);
     write_many(sim, "q:{b}", VALUES_MAX * 2 / 3);
     assert_all_exist(sim, "q:{b}", VALUES_MAX * 2 / 3);

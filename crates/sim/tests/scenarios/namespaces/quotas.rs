@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use quorate_api::quota::QUOTAS_FORMAT;
 use quorate_engine::EngineKind;
-use quorate_sim::observe::Hashing;
+use quorate_sim::observe::HashFrequency;
 use quorate_sim::resp::Frame;
-use quorate_sim::world::Kill;
+use quorate_sim::world::KillMode;
 
 use super::{
     SECOND, administer, assert_reply, await_format, replies, settle, split_off, text, unsharded,
@@ -28,7 +28,7 @@ fn cluster(shards: u16, limit: u64, policy: &str) -> Sim {
         config.snapshot_log_bytes = 1 << 30;
         config.scrub_every = Duration::from_hours(24);
     });
-    sim.cluster.watch().set_hashing(Hashing::Never);
+    sim.cluster.watch().set_hashing(HashFrequency::Never);
     sim.until("the cluster format permits quotas", |sim| {
         sim.statuses().iter().all(|status| status.format >= QUOTAS_FORMAT)
     });
@@ -111,7 +111,7 @@ fn a_quota_survives_splits_and_restarts_and_is_divided_by_slots() {
     split_off(sim, "0/q:inner:");
     administer(sim, "NAMESPACE 2 0/q:");
     settle(sim, 4);
-    (1..=3).for_each(|number| sim.stop(number, Kill::Power));
+    (1..=3).for_each(|number| sim.stop(number, KillMode::Power));
     (1..=3).for_each(|number| sim.start(number));
     sim.run_for(10 * SECOND);
     assert_near(accepted(sim, PRODUCE, "q:{a}", 40), 16);

@@ -14,7 +14,7 @@ use quorate_node::{Config, Node};
 use quorate_offline::archive::ReplayState;
 use quorate_offline::backup::restore;
 use quorate_sim::cluster::DATA_DIR;
-use quorate_sim::world::Kill;
+use quorate_sim::world::KillMode;
 
 use super::splits::with_two_shards;
 use super::{
@@ -22,7 +22,7 @@ use super::{
     fill, keys, settle, split_off,
 };
 use crate::growth_faults::cut_group;
-use crate::random::archive::place::{Place, schedule};
+use crate::random::archive::place::{FakeBucket, schedule};
 use crate::sim::Sim;
 use crate::splits::{layout, right_when, wait};
 use crate::take_over::promote;
@@ -69,7 +69,7 @@ fn member(sim: &Sim, node: u64, group: ShardId) -> Option<Node> {
 }
 
 fn stop_all(sim: &mut Sim) {
-    (1..=3).for_each(|node| sim.stop(node, Kill::Process));
+    (1..=3).for_each(|node| sim.stop(node, KillMode::Process));
 }
 
 /// Checks the keys of a new cluster on `node`, before and after another split. The observers
@@ -180,7 +180,11 @@ fn a_backup_from_any_stage_of_a_split_restores_each_key_once() {
 }
 
 /// Replays the archive, and returns the numbers of shards, prefixes and keys at `target`.
-fn replay(sim: &Sim, place: &Place, target: Target) -> Result<(u16, usize, u64), ArchiveError> {
+fn replay(
+    sim: &Sim,
+    place: &FakeBucket,
+    target: Target,
+) -> Result<(u16, usize, u64), ArchiveError> {
     let (cluster, mut count) = (sim.status(1).cluster, 0);
     let mut take = |state: &ReplayState| {
         count += state.keyspace().databases().iter().map(|it| it.keys).sum::<u64>();
@@ -192,7 +196,7 @@ fn replay(sim: &Sim, place: &Place, target: Target) -> Result<(u16, usize, u64),
 
 #[test]
 fn a_restore_from_the_archive_has_the_namespaces_of_its_target_time() {
-    let place = Place::default();
+    let place = FakeBucket::default();
     let destination = place.clone();
     let sim = &mut Sim::with_nodes(
         3,

@@ -18,10 +18,10 @@ use quorate_node::Config;
 use quorate_offline::archive::ReplayState;
 use quorate_offline::backup::restore_beyond;
 use quorate_sim::cluster::NodeSpec;
-use quorate_sim::observe::Hashing;
-use quorate_sim::world::{Chance, Kill};
+use quorate_sim::observe::HashFrequency;
+use quorate_sim::world::{KillMode, Random};
 
-use self::place::{Place, schedule};
+use self::place::{FakeBucket, schedule};
 use super::{Verdict, check_seeds, ensure, recover, strike};
 use crate::queues::Connection;
 use crate::sim::{Sim, ok};
@@ -43,15 +43,15 @@ const WRITES: [&[&str]; 10] = [
     &["FLUSHDB"],
 ];
 
-struct Archived {
+struct Fixture {
     sim: Sim,
-    place: Place,
+    place: FakeBucket,
 }
 
-impl Archived {
+impl Fixture {
     /// Starts three nodes that compact their logs often, and waits for their first backup.
     fn new(seed: u64) -> Self {
-        let place = Place::default();
+        let place = FakeBucket::default();
         let look = move |spec: &mut NodeSpec| {
             let is_on_disk = (seed + spec.number).is_multiple_of(3);
             spec.engine = if is_on_disk { EngineKind::Disk } else { EngineKind::Memory };
@@ -63,7 +63,7 @@ impl Archived {
         let shared = place.clone();
         let mut sim =
             Sim::with_nodes(seed, look, adjust, move |spec, node| shared.serve(spec, node));
-        sim.cluster.watch().set_hashing(Hashing::Never);
+        sim.cluster.watch().set_hashing(HashFrequency::Never);
         sim.until("it can restore", |sim| {
             sim.statuses().iter().all(|it| of(it).restorable.is_some())
         });
@@ -141,11 +141,11 @@ impl Archived {
         Ok(replayed.map_err(|error| error.to_string())?.remove(0).gaps)
     }
 
-    fn check_random_targets(&self, chance: &mut Chance) -> Verdict {
+    fn check_random_targets(&self, random: &mut Random) -> Verdict {
         let spans = archive::spans(&self.place, &self.cluster()).unwrap();
         for _ in 0..8 {
-            let span = chance.pick(&spans).unwrap();
-            let index = chance.within(span.from.index..span.to.index + 1);
+            let span = random.pick(&spans).unwrap();
+            let index = random.within(span.from.index..span.to.index + 1);
             let built = self.checked(Target::Before(index + 1))?;
             ensure(built.header.index.0 == index, || format!("not at {index}: {built:?}"))?;
             let at_ms = built.header.timestamp_ms;
@@ -158,13 +158,13 @@ impl Archived {
     }
 
     /// Checks that a restore cannot skip over entries whose archive file is missing.
-    fn check_missing_file(&self, chance: &mut Chance) -> Verdict {
+    fn check_missing_file(&self, random: &mut Random) -> Verdict {
         let cluster = self.cluster();
         let runs =
             Vec::from_iter(archive::runs_after(&self.place, &cluster, 0).map(Result::unwrap));
         let spans = archive::spans(&self.place, &cluster).unwrap();
-        let span = chance.pick(&spans).unwrap();
-        let index = chance.within(span.from.index + 1..span.to.index + 1);
+        let span = random.pick(&spans).unwrap();
+        let index = random.within(span.from.index + 1..span.to.index + 1);
         let built = self.checked(Target::Before(index + 1))?;
         for (_, file) in runs.iter().filter(|(run, _)| (run.first..=run.end.index).contains(&index))
         {
@@ -204,14 +204,14 @@ fn start_writer(sim: &mut Sim, number: u64, is_over: Rc<Cell<bool>>) {
 }
 
 fn restart_all(sim: &mut Sim) {
-    (1..=3).for_each(|number| sim.stop(number, Kill::Power));
+    (1..=3).for_each(|number| sim.stop(number, KillMode::Power));
     (1..=3).for_each(|number| sim.start(number));
 }
 
 /// Runs one seed. In one of four seeds, the backup location is down for longer than the nodes can
 /// retain their logs.
 fn play(seed: u64) -> Verdict {
-    let (mut chance, mut it) = (Chance::new(seed, "archive"), Archived::new(seed));
+    let (mut random, mut it) = (Random::new(seed, "archive"), Fixture::new(seed));
     let (is_over, overflows) = (Rc::new(Cell::new(false)), seed % 4 == 3);
     if overflows {
         it.shrink_disks();
@@ -219,16 +219,16 @@ fn play(seed: u64) -> Verdict {
         it.overflow();
         it.sim.run_for(7 * SECOND);
     }
-    it.place.contents().faults = Some(Chance::new(seed, "place"));
+    it.place.contents().faults = Some(Random::new(seed, "place"));
     (1..=3).for_each(|number| start_writer(&mut it.sim, number, Rc::clone(&is_over)));
     for _ in 0..8 {
-        it.place.contents().is_down = chance.one_in(4);
-        it.place.contents().wants_backup |= chance.one_in(3);
-        it.sim.run_for(chance.duration(SECOND..3 * SECOND));
-        if chance.one_in(6) {
+        it.place.contents().is_down = random.one_in(4);
+        it.place.contents().wants_backup |= random.one_in(3);
+        it.sim.run_for(random.duration(SECOND..3 * SECOND));
+        if random.one_in(6) {
             restart_all(&mut it.sim);
         } else {
-            strike(&mut it.sim, &mut chance, None);
+            strike(&mut it.sim, &mut random, None);
         }
     }
     is_over.set(true);
@@ -242,8 +242,8 @@ fn play(seed: u64) -> Verdict {
         |gap: &Gap| reported.iter().any(|it| it.first <= gap.last && gap.first <= it.last);
     ensure(gaps.iter().all(is_reported), || format!("{gaps:?}, but reported: {reported:?}"))?;
     ensure(it.checked(Target::End)?.header.index.0 >= last, || "it ends early".to_owned())?;
-    it.check_random_targets(&mut chance)?;
-    it.check_missing_file(&mut chance)
+    it.check_random_targets(&mut random)?;
+    it.check_missing_file(&mut random)
 }
 
 #[test]
@@ -261,7 +261,7 @@ fn a_member_that_missed_the_first_upload_leaves_no_gap() {
 /// Checks that a restored cluster's revisions start above the end of the archive. The old cluster
 /// has issued revisions up to that end, not only up to the restore target.
 fn jump(seed: u64) -> Verdict {
-    let mut it = Archived::new(seed);
+    let mut it = Fixture::new(seed);
     let (target, last, mut backup) = (it.archive_a_write(), it.archive_a_write(), Vec::new());
     it.state_at(Target::Before(target), &mut backup).unwrap();
     let (dir, env) = (tempfile::tempdir().unwrap(), quorate_env::real::env());
@@ -294,10 +294,10 @@ fn the_planted_bugs_of_the_archive_are_found() {
 
 #[test]
 fn an_idle_cluster_writes_no_files_and_raises_no_alarm_also_with_backups_and_a_lease() {
-    let mut it = Archived::new(1);
+    let mut it = Fixture::new(1);
     it.sim.ask(1, &["VKV.LEASE", "GRANT", "9999"]);
     let last = it.archive_a_write();
-    let files = |it: &Archived| archive::runs_after(&it.place, &it.cluster(), 0).count();
+    let files = |it: &Fixture| archive::runs_after(&it.place, &it.cluster(), 0).count();
     let before = files(&it);
     for round in 0..50 {
         it.place.contents().wants_backup = round % 10 == 0;
@@ -315,7 +315,7 @@ fn an_idle_cluster_writes_no_files_and_raises_no_alarm_also_with_backups_and_a_l
 
 #[test]
 fn a_follower_stores_the_files_then_the_other_one_and_the_leader_last() {
-    let mut it = Archived::new(2);
+    let mut it = Fixture::new(2);
     let (leader, mut uploaders) = (it.sim.leader().unwrap(), Vec::new());
     for _ in 0..3 {
         it.archive_a_write();
@@ -335,7 +335,7 @@ fn a_follower_stores_the_files_then_the_other_one_and_the_leader_last() {
 
 #[test]
 fn writes_do_not_wait_for_a_dead_destination_and_a_gap_is_an_alarm_until_the_next_backup() {
-    let mut it = Archived::new(3);
+    let mut it = Fixture::new(3);
     it.shrink_disks();
     let before = it.archive_a_write();
     it.place.contents().is_down = true;

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use quorate_engine::EngineKind;
 use quorate_sim::resp::Frame;
-use quorate_sim::world::Chance;
+use quorate_sim::world::Random;
 
 use super::{SHARDS, Verdict, check_seeds, ensure, recover, strike};
 use crate::memory::{is_oom, limited_with_shards};
@@ -13,23 +13,23 @@ use crate::sim::is_not_applied;
 
 /// Sends a pipeline through a follower, and injects a fault while the pipeline is in progress.
 fn play(seed: u64, shards: u16) -> Verdict {
-    let mut chance = Chance::new(seed, "batches");
+    let mut random = Random::new(seed, "batches");
     let (mut sim, _) = limited_with_shards(EngineKind::Memory, shards);
     for round in 0..6 {
         let key = &*format!("list{round}");
         let large = &*if shards == 0 { "large".to_owned() } else { format!("{{{key}}}") };
         sim.look_at(key);
-        let follower = (sim.leader().unwrap() + chance.below(2)) % 3 + 1;
+        let follower = (sim.leader().unwrap() + random.below(2)) % 3 + 1;
         let names = Vec::from_iter((0..80).map(|nth| nth.to_string()));
-        let commands = Vec::from_iter(names.iter().map(|name| match chance.below(4) {
+        let commands = Vec::from_iter(names.iter().map(|name| match random.below(4) {
             // This write always exceeds the memory limit, so a log entry ends before it.
             0 => vec!["SETRANGE", large, "30000000", "x"],
             1 => vec!["LLEN", key],
             _ => vec!["RPUSH", key, name],
         }));
         let asked = sim.begin(follower, &Vec::from_iter(commands.iter().map(Vec::as_slice)));
-        sim.run_for(chance.duration(Duration::ZERO..Duration::from_millis(40)));
-        strike(&mut sim, &mut chance, Some(follower));
+        sim.run_for(random.duration(Duration::ZERO..Duration::from_millis(40)));
+        strike(&mut sim, &mut random, Some(follower));
         recover(&mut sim);
         sim.run_for(Duration::from_secs(2));
         let Frame::Array(list) = sim.ask(follower, &["LRANGE", key, "0", "-1"]).0 else {

@@ -10,12 +10,12 @@ use std::time::Duration;
 
 use quorate_engine::EngineKind;
 use quorate_sim::resp::Frame;
-use quorate_sim::world::Chance;
+use quorate_sim::world::Random;
 
-use super::model::{Command, Element, Key, Model, Wait, plain};
+use super::model::{BlockingCommand, Command, Element, Key, Model, plain};
 use super::{Verdict, check_seeds, ensure};
 use crate::memory::{LIMIT, RESERVE, is_oom, limited};
-use crate::sim::{Asked, Sim};
+use crate::sim::{PendingReplies, Sim};
 
 const ROUNDS: usize = 25;
 /// The maximum time for a reply of several megabytes.
@@ -36,7 +36,7 @@ const SCRIPT: &str = "local replies, at = {}, 1
     return replies";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Form {
+enum RequestKind {
     Alone,
     Transaction,
     /// A transaction that `WATCH` aborts.
@@ -45,7 +45,7 @@ enum Form {
 }
 
 #[derive(Debug)]
-struct Request(Form, Vec<Command>);
+struct Request(RequestKind, Vec<Command>);
 
 impl Request {
     /// Returns the commands to send. The last command's reply is the reply to the request.
@@ -53,25 +53,25 @@ impl Request {
         let line = |line: &str| Vec::from_iter(line.split(' ').map(String::from));
         let each = self.1.iter().map(Command::words);
         let head: &[&str] = match self.0 {
-            Form::Alone => return each.collect(),
-            Form::Script => {
+            RequestKind::Alone => return each.collect(),
+            RequestKind::Script => {
                 let counted = each.flat_map(|it| [it.len().to_string()].into_iter().chain(it));
                 let head = ["EVAL", SCRIPT, "0"].map(String::from);
                 return vec![head.into_iter().chain(counted).collect()];
             }
-            Form::Transaction => &["MULTI"],
-            Form::Aborted => &["WATCH watched", "PEXPIRE watched 900000000", "MULTI"],
+            RequestKind::Transaction => &["MULTI"],
+            RequestKind::Aborted => &["WATCH watched", "PEXPIRE watched 900000000", "MULTI"],
         };
         head.iter().copied().map(line).chain(each).chain([line("EXEC")]).collect()
     }
 }
 
-struct Play {
+struct Fixture {
     sim: Sim,
-    chance: Chance,
+    random: Random,
     model: Model,
     /// The blocked clients without a reply yet, by their numbers in the model.
-    blocked: BTreeMap<usize, Asked>,
+    blocked: BTreeMap<usize, PendingReplies>,
     /// The number of elements and clients created so far, which makes their names unique.
     names: usize,
     /// The model's peak size in this round. Memory that a write frees counts only from the next
@@ -91,7 +91,7 @@ struct Play {
     /// The kinds of commands in this round. With all kinds, nearly every entry would be executed
     /// speculatively first.
     kinds: Vec<u64>,
-    forms: Vec<Form>,
+    forms: Vec<RequestKind>,
     /// Whether clients block in moves. Moves write to keys that others wait for, so few pushes then
     /// avoid speculative execution.
     has_moves: bool,
@@ -99,36 +99,36 @@ struct Play {
     counts_files: bool,
 }
 
-impl Play {
+impl Fixture {
     fn pick<T: Copy>(&mut self, items: &[T]) -> T {
-        *self.chance.pick(items).unwrap()
+        *self.random.pick(items).unwrap()
     }
 
     fn two_lists(&mut self) -> (Key, Key) {
-        let from = self.chance.index(LISTS.len());
-        (LISTS[from], LISTS[(from + 1 + self.chance.index(LISTS.len() - 1)) % LISTS.len()])
+        let from = self.random.index(LISTS.len());
+        (LISTS[from], LISTS[(from + 1 + self.random.index(LISTS.len() - 1)) % LISTS.len()])
     }
 
     fn element(&mut self) -> Element {
         self.names += 1;
-        let is_large = self.large_in.is_some_and(|large_in| self.chance.one_in(large_in));
+        let is_large = self.large_in.is_some_and(|large_in| self.random.one_in(large_in));
         let len = if is_large { self.pick(&LARGE) } else { 8 };
         Element(format!("e{}", self.names), len)
     }
 
     /// Generates a command, usually on the list `near`, so that the commands of a round interact.
-    fn command(&mut self, form: Form, near: Key) -> Command {
+    fn command(&mut self, form: RequestKind, near: Key) -> Command {
         let (from, to) = self.two_lists();
-        let (key, other) = if self.chance.one_in(3) { (from, to) } else { (near, to) };
+        let (key, other) = if self.random.one_in(3) { (from, to) } else { (near, to) };
         let other = if other == key { from } else { other };
         match self.pick(&self.kinds.clone()) {
             0..6 => {
-                Command::Push(key, (0..=self.chance.below(3)).map(|_| self.element()).collect())
+                Command::Push(key, (0..=self.random.below(3)).map(|_| self.element()).collect())
             }
             6 | 7 => Command::PushIfExists(key, self.element()),
             8 | 9 => Command::Move(other, key),
             // A failing RENAME would abort a script.
-            10 if form != Form::Script => Command::Rename(other, key),
+            10 if form != RequestKind::Script => Command::Rename(other, key),
             11 => Command::Copy(other, key),
             12 | 13 if self.large_in.is_some() => {
                 Command::Fill(self.pick(&STRINGS), self.pick(&[1, 2, 4, 4, 14]) * 1_000_000)
@@ -141,20 +141,20 @@ impl Play {
 
     fn request(&mut self, near: Key) -> Request {
         let form = self.pick(&self.forms.clone());
-        let count = if form == Form::Alone { 1 } else { self.chance.within(1..5) };
+        let count = if form == RequestKind::Alone { 1 } else { self.random.within(1..5) };
         Request(form, (0..count).map(|_| self.command(form, near)).collect())
     }
 
     /// Starts a blocking command on a new client, which waits behind all other blocked clients.
     fn block(&mut self, kinds: Range<u64>) -> Verdict {
         let (from, to) = self.two_lists();
-        let wait = match self.chance.within(kinds) {
-            0 => Wait::Pop(vec![from]),
-            1 => Wait::Pop(vec![from, to]),
-            2 => Wait::PopMany(from, 2),
-            _ => Wait::Move(from, to),
+        let wait = match self.random.within(kinds) {
+            0 => BlockingCommand::Pop(vec![from]),
+            1 => BlockingCommand::Pop(vec![from, to]),
+            2 => BlockingCommand::PopMany(from, 2),
+            _ => BlockingCommand::Move(from, to),
         };
-        let (node, line) = (self.chance.within(1..4), wait.line());
+        let (node, line) = (self.random.within(1..4), wait.line());
         self.names += 1;
         let asked = self.sim.begin(node, &[&["PING"], &Vec::from_iter(line.split(' '))]);
         self.sim.until("it has arrived", |_| !asked.so_far().is_empty());
@@ -165,26 +165,32 @@ impl Play {
 
     fn round(&mut self) -> Verdict {
         // Block so many chained moves that they do not all fit into the log entry of their push.
-        if self.has_moves && self.chance.one_in(5) {
-            let deletions = LISTS.map(|key| Request(Form::Alone, vec![Command::Delete(key)]));
+        if self.has_moves && self.random.one_in(5) {
+            let deletions =
+                LISTS.map(|key| Request(RequestKind::Alone, vec![Command::Delete(key)]));
             self.send(&deletions)?;
             (0..16).try_for_each(|_| self.block(3..6))?;
         }
-        for _ in 0..self.chance.below(6) {
+        for _ in 0..self.random.below(6) {
             self.block(0..if self.has_moves { 6 } else { 3 })?;
         }
-        self.kinds = (0..20).filter(|kind| *kind < 2 || self.chance.one_in(3)).collect();
-        let others = [Form::Transaction, Form::Transaction, Form::Aborted, Form::Script];
-        self.forms = others.into_iter().filter(|_| self.chance.one_in(3)).collect();
-        self.forms.extend([Form::Alone; 2]);
+        self.kinds = (0..20).filter(|kind| *kind < 2 || self.random.one_in(3)).collect();
+        let others = [
+            RequestKind::Transaction,
+            RequestKind::Transaction,
+            RequestKind::Aborted,
+            RequestKind::Script,
+        ];
+        self.forms = others.into_iter().filter(|_| self.random.one_in(3)).collect();
+        self.forms.extend([RequestKind::Alone; 2]);
         let near = self.pick(&LISTS);
-        let requests = Vec::from_iter((0..=self.chance.below(8)).map(|_| self.request(near)));
+        let requests = Vec::from_iter((0..=self.random.below(8)).map(|_| self.request(near)));
         self.send(&requests)
     }
 
     /// Sends `requests` as one pipeline to some node.
     fn send(&mut self, requests: &[Request]) -> Verdict {
-        let node = self.chance.within(1..4);
+        let node = self.random.within(1..4);
         let lines = Vec::from_iter(requests.iter().map(Request::lines));
         let words = lines.iter().flatten().map(|line| line.iter().map(String::as_str).collect());
         let words: Vec<Vec<&str>> = words.collect();
@@ -248,13 +254,17 @@ impl Play {
             return self.judge_refusal(used, after.written - self.model.written, grows);
         }
         let expected = match form {
-            Form::Aborted => return ensure(*reply == Frame::Nil, || "was not aborted".into()),
-            Form::Alone => results.remove(0),
-            Form::Transaction | Form::Script => Frame::Array(results),
+            RequestKind::Aborted => {
+                return ensure(*reply == Frame::Nil, || "was not aborted".into());
+            }
+            RequestKind::Alone => results.remove(0),
+            RequestKind::Transaction | RequestKind::Script => Frame::Array(results),
         };
         ensure(plain(reply) == expected, || format!("should get {expected:?}"))?;
         let is_full = used > LIMIT + SLACK && !self.counts_files;
-        ensure(!(is_full && grows && *form != Form::Script), || format!("ran at {used} bytes"))?;
+        ensure(!(is_full && grows && *form != RequestKind::Script), || {
+            format!("ran at {used} bytes")
+        })?;
         let own = if is_full { 0 } else { commands.iter().map(|it| 2 * it.size()).sum() };
         let most = used.max(self.reserve_from + RESERVE + own) + SLACK;
         self.model = after;
@@ -305,7 +315,7 @@ impl Play {
 }
 
 fn play(seed: u64) -> Verdict {
-    let mut chance = Chance::new(seed, "lists");
+    let mut random = Random::new(seed, "lists");
     let counts_files = seed % 8 >= 6;
     let (mut sim, _) = limited(if counts_files { EngineKind::Disk } else { EngineKind::Memory });
     // Use fixed latencies, so that a blocked client is registered before the next round.
@@ -317,13 +327,13 @@ fn play(seed: u64) -> Verdict {
         );
     }
     sim.ask(1, &["SET", "watched", "v"]);
-    let large_in = chance.pick(&[1, 1, 3]).copied().filter(|_| seed % 2 == 1);
+    let large_in = random.pick(&[1, 1, 3]).copied().filter(|_| seed % 2 == 1);
     let has_moves = !seed.is_multiple_of(4);
     let (model, blocked, kinds, forms) = Default::default();
-    let mut play = Play {
+    let mut play = Fixture {
         has_moves,
         sim,
-        chance,
+        random,
         model,
         blocked,
         names: 0,

@@ -6,10 +6,10 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use quorate_api::status::{MemberStatus, Role};
-use quorate_sim::client::operator::Leaving;
+use quorate_sim::client::operator::RemovalReason;
 use quorate_sim::cluster::NodeSpec;
 use quorate_sim::resp::Frame;
-use quorate_sim::world::{Chance, Kill, SimTime};
+use quorate_sim::world::{KillMode, Random, SimTime};
 
 use super::{SHARDS, Verdict, check_seeds, ensure};
 use crate::healing::{TICK, in_zones, members, order, slowly};
@@ -19,9 +19,9 @@ const HOSTS: u64 = 8;
 /// The maximum time without a leader, which allows for several elections with split votes.
 const LEADERLESS_MAX: Duration = Duration::from_secs(20);
 
-struct Fleet {
+struct Fixture {
     sim: Sim,
-    chance: Chance,
+    random: Random,
     replace_after: Duration,
     /// The hosts whose nodes are running.
     running: Vec<u64>,
@@ -32,7 +32,7 @@ struct Fleet {
     leader: u64,
 }
 
-impl Fleet {
+impl Fixture {
     fn new(seed: u64, shards: u16, replace_after: Duration) -> Self {
         let look = move |spec: &mut NodeSpec| {
             spec.shards = shards;
@@ -45,10 +45,10 @@ impl Fleet {
         let forget = if seed % 2 == 1 { format!("{}s", 4 * seconds) } else { "never".to_owned() };
         let policy = format!("POLICY replace-after {seconds}s forget-after {forget} lead-in z0");
         assert_eq!(order(&mut sim, &policy), ok());
-        let (chance, led_at) = (Chance::new(seed, "machines"), sim.world.now());
+        let (random, led_at) = (Random::new(seed, "machines"), sim.world.now());
         Self {
             sim,
-            chance,
+            random,
             replace_after,
             running: vec![1, 2, 3],
             voters_min: 3,
@@ -89,21 +89,21 @@ impl Fleet {
     }
 
     fn die(&mut self) {
-        let number = self.running.remove(self.chance.index(self.running.len()));
+        let number = self.running.remove(self.random.index(self.running.len()));
         let host = self.sim.host(number);
-        self.sim.stop(number, Kill::Power);
-        self.sim.cluster.removed(&mut self.sim.world, host, Leaving::ForGood);
+        self.sim.stop(number, KillMode::Power);
+        self.sim.cluster.removed(&mut self.sim.world, host, RemovalReason::ForGood);
     }
 
     fn join(&mut self) {
         let free = Vec::from_iter((1..=HOSTS).filter(|number| !self.running.contains(number)));
-        let number = *self.chance.pick(&free).unwrap();
+        let number = *self.random.pick(&free).unwrap();
         let (name, host) = (format!("n{number}"), self.sim.host(number));
         let mut known = self.sim.statuses().into_iter().flat_map(|status| status.members);
         if number.is_multiple_of(2) && known.any(|it| it.voter && it.id == name) {
             self.voters_min = 2;
         }
-        self.sim.cluster.removed(&mut self.sim.world, host, Leaving::Replaced);
+        self.sim.cluster.removed(&mut self.sim.world, host, RemovalReason::Replaced);
         self.running.push(number);
     }
 
@@ -124,8 +124,8 @@ impl Fleet {
     }
 
     fn replace_one(&mut self) -> Verdict {
-        let pause = self.chance.duration(Duration::ZERO..2 * self.replace_after);
-        if self.chance.one_in(2) {
+        let pause = self.random.duration(Duration::ZERO..2 * self.replace_after);
+        if self.random.one_in(2) {
             self.join();
             self.watch_for(pause)?;
             self.die();
@@ -156,8 +156,13 @@ impl Fleet {
 }
 
 /// Replaces nodes for `time`, and checks that all acknowledged keys still exist.
-fn play(seed: u64, shards: u16, replace_after: Duration, time: Duration) -> Result<Fleet, String> {
-    let mut fleet = Fleet::new(seed, shards, replace_after);
+fn play(
+    seed: u64,
+    shards: u16,
+    replace_after: Duration,
+    time: Duration,
+) -> Result<Fixture, String> {
+    let mut fleet = Fixture::new(seed, shards, replace_after);
     if seed % 4 < 2 {
         fleet.join();
         fleet.heal()?;
@@ -178,7 +183,7 @@ fn play(seed: u64, shards: u16, replace_after: Duration, time: Duration) -> Resu
     Ok(fleet)
 }
 
-fn play_briefly(seed: u64) -> Result<Fleet, String> {
+fn play_briefly(seed: u64) -> Result<Fixture, String> {
     play(seed, 0, Duration::from_secs(20), Duration::from_mins(8))
 }
 

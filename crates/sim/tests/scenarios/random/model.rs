@@ -80,13 +80,13 @@ impl Command {
 }
 
 #[derive(Clone, Debug)]
-pub(super) enum Wait {
+pub(super) enum BlockingCommand {
     Pop(Vec<Key>),
     PopMany(Key, usize),
     Move(Key, Key),
 }
 
-impl Wait {
+impl BlockingCommand {
     pub(super) fn line(&self) -> String {
         match self {
             Self::Pop(keys) => format!("BLPOP {} 0", keys.join(" ")),
@@ -101,7 +101,7 @@ pub(super) struct Model {
     pub(super) lists: BTreeMap<Key, VecDeque<Element>>,
     pub(super) strings: BTreeMap<Key, u64>,
     /// The blocked clients by number, so the oldest is first.
-    pub(super) waiting: BTreeMap<usize, Wait>,
+    pub(super) waiting: BTreeMap<usize, BlockingCommand>,
     /// The total bytes written, including those that were only moved.
     pub(super) written: u64,
     /// The bytes of lists that were deleted or replaced as a whole.
@@ -175,19 +175,21 @@ impl Model {
     pub(super) fn serve(&mut self) -> Option<(usize, Frame)> {
         let (number, key) = self.waiting.iter().find_map(|(number, wait)| {
             let keys = match wait {
-                Wait::Pop(keys) => keys.as_slice(),
-                Wait::PopMany(key, _) | Wait::Move(key, _) => std::slice::from_ref(key),
+                BlockingCommand::Pop(keys) => keys.as_slice(),
+                BlockingCommand::PopMany(key, _) | BlockingCommand::Move(key, _) => {
+                    std::slice::from_ref(key)
+                }
             };
             Some((*number, *keys.iter().find(|key| self.lists.contains_key(*key))?))
         })?;
         let with_key = |popped| Frame::Array(vec![Frame::Bulk(key.into()), popped]);
         let reply = match self.waiting.remove(&number)? {
-            Wait::Pop(_) => with_key(self.run(&Command::Pop(key))),
-            Wait::PopMany(_, count) => {
+            BlockingCommand::Pop(_) => with_key(self.run(&Command::Pop(key))),
+            BlockingCommand::PopMany(_, count) => {
                 let popped = std::iter::from_fn(|| self.pop(key)).take(count);
                 with_key(Frame::Array(popped.map(|it| it.reply()).collect()))
             }
-            Wait::Move(_, to) => self.run(&Command::Move(key, to)),
+            BlockingCommand::Move(_, to) => self.run(&Command::Move(key, to)),
         };
         Some((number, reply))
     }

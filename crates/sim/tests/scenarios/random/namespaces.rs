@@ -8,9 +8,9 @@ mod clients;
 use std::time::Duration;
 
 use quorate_sim::check::splits::ended;
-use quorate_sim::world::Chance;
+use quorate_sim::world::Random;
 
-use self::clients::{Application, Clients, FLUSHED_DB};
+use self::clients::{Clients, FLUSHED_DB, KeyGroup};
 use super::{Verdict, check_seeds, strike};
 use crate::growth_faults::cut_group;
 use crate::healing::order;
@@ -72,19 +72,19 @@ fn is_spread(plan: &[Namespace], namespace: Option<usize>) -> bool {
 }
 
 /// Draws splits that are valid in their order. One of the namespaces is spread.
-fn draw_plan(chance: &mut Chance) -> Vec<Namespace> {
-    let (mut plan, spread) = (Vec::<Namespace>::new(), chance.index(NAMESPACES));
+fn draw_plan(random: &mut Random) -> Vec<Namespace> {
+    let (mut plan, spread) = (Vec::<Namespace>::new(), random.index(NAMESPACES));
     for position in 0..NAMESPACES {
         let mut prefixes = PREFIXES[1..].to_vec();
         prefixes.retain(|prefix| {
             let is_used = plan.iter().any(|namespace| namespace.prefixes.contains(prefix));
             !is_used && !is_spread(&plan, namespace_of(&plan, *prefix))
         });
-        let Some(&first) = chance.pick(&prefixes) else { break };
+        let Some(&first) = random.pick(&prefixes) else { break };
         let parent = namespace_of(&plan, first);
         prefixes.retain(|prefix| namespace_of(&plan, *prefix) == parent);
         // Every run divides the flushed database.
-        prefixes.retain(|prefix| [first, (FLUSHED_DB, "a:")].contains(prefix) || chance.one_in(5));
+        prefixes.retain(|prefix| [first, (FLUSHED_DB, "a:")].contains(prefix) || random.one_in(5));
         plan.push(Namespace { prefixes, shards: if position == spread { 2 } else { 1 } });
     }
     plan
@@ -92,23 +92,23 @@ fn draw_plan(chance: &mut Chance) -> Vec<Namespace> {
 
 /// Returns an application for each single-shard namespace, and for each shard of a spread
 /// namespace.
-fn applications(plan: &[Namespace]) -> Vec<Application> {
+fn applications(plan: &[Namespace]) -> Vec<KeyGroup> {
     let mut all = Vec::new();
     for namespace in (0..plan.len()).map(Some).chain([None]) {
         let mut prefixes = PREFIXES.to_vec();
         prefixes.retain(|it| it.0 != FLUSHED_DB && namespace_of(plan, *it) == namespace);
         if !prefixes.is_empty() {
             let tags: &[&str] = if is_spread(plan, namespace) { &["{k0}", "{k2}"] } else { &[""] };
-            all.extend(tags.iter().map(|tag| Application::new(&prefixes, tag)));
+            all.extend(tags.iter().map(|tag| KeyGroup::new(&prefixes, tag)));
         }
     }
     all
 }
 
 /// Starts a split and cancels the split. The cluster refuses a cancellation that comes too late.
-fn split_and_cancel(sim: &mut Sim, chance: &mut Chance, command: &str) {
+fn split_and_cancel(sim: &mut Sim, random: &mut Random, command: &str) {
     administer(sim, command);
-    sim.run_for(chance.duration(Duration::ZERO..SECOND / 2));
+    sim.run_for(random.duration(Duration::ZERO..SECOND / 2));
     eprintln!("CANCEL: {:?}", order(sim, "CANCEL"));
     sim.until("the cancelled split has ended", |sim| ended(&layout(sim)).is_none());
     let shards = layout(sim).map.count();
@@ -116,28 +116,28 @@ fn split_and_cancel(sim: &mut Sim, chance: &mut Chance, command: &str) {
 }
 
 /// Injects one fault into the split that has just been requested.
-fn disturb(sim: &mut Sim, chance: &mut Chance) {
-    if chance.one_in(3) {
-        sim.run_for(chance.duration(Duration::ZERO..SECOND));
+fn disturb(sim: &mut Sim, random: &mut Random) {
+    if random.one_in(3) {
+        sim.run_for(random.duration(Duration::ZERO..SECOND));
     } else {
         await_split_entry(sim);
     }
-    if chance.one_in(2) {
+    if random.one_in(2) {
         eprintln!("{:?}: a node fails", sim.world.now());
-        return strike(sim, chance, None);
+        return strike(sim, random, None);
     }
     // Without the root group, a router keeps an old map. Without the parent, a replica lags.
     let parent = layout(sim).split.map_or(0, |split| split.parent.0);
-    let (group, node) = (if chance.one_in(3) { parent } else { 0 }, chance.within(1..4));
+    let (group, node) = (if random.one_in(3) { parent } else { 0 }, random.within(1..4));
     eprintln!("{:?}: n{node} is cut off from group {group}", sim.world.now());
     cut_group(sim, group, &[node]);
-    sim.run_for(chance.duration(SECOND / 10..2 * SECOND));
+    sim.run_for(random.duration(SECOND / 10..2 * SECOND));
     sim.world.wire().heal_all();
 }
 
 fn play(seed: u64, faults: Faults) -> Verdict {
-    let chance = &mut Chance::new(seed, "namespaces");
-    let plan = draw_plan(chance);
+    let random = &mut Random::new(seed, "namespaces");
+    let plan = draw_plan(random);
     let sim = &mut unsharded(seed, ENGINES[usize::from(seed % 2 == 1)]);
     let clients = Clients::start(sim, applications(&plan));
     sim.run_for(SECOND / 2);
@@ -145,8 +145,8 @@ fn play(seed: u64, faults: Faults) -> Verdict {
     for namespace in &plan {
         let command = namespace.command();
         eprintln!("{:?}: {command}", sim.world.now());
-        match chance.below(4) {
-            0 => split_and_cancel(sim, chance, &command),
+        match random.below(4) {
+            0 => split_and_cancel(sim, random, &command),
             1 if faults == Faults::Random && shards > 1 => split_and_adopt(sim, &command),
             _ => {}
         }
@@ -154,7 +154,7 @@ fn play(seed: u64, faults: Faults) -> Verdict {
         if layout(sim).map.count() < shards {
             administer(sim, &command);
             if faults == Faults::Random {
-                disturb(sim, chance);
+                disturb(sim, random);
             }
         }
         settle(sim, shards);

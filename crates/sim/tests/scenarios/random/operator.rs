@@ -13,10 +13,10 @@ mod quotas;
 use std::ops::Range;
 use std::time::Duration;
 
-use quorate_sim::world::Chance;
+use quorate_sim::world::Random;
 
 use self::faults::{Fault, Kind, Trigger};
-use self::fleet::{Entry, Fleet};
+use self::fleet::{JoinMethod, TestCluster};
 use super::{Verdict, check_seeds};
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -88,21 +88,21 @@ impl Operation {
     ];
 
     /// Starts the operation without waiting for its reply. The cluster may refuse the operation.
-    fn start(self, fleet: &mut Fleet, chance: &mut Chance) {
+    fn start(self, fleet: &mut TestCluster, random: &mut Random) {
         let shards = fleet.sim.cluster.watch().layout().map_or(0, |layout| layout.map.count());
         let command = match self {
             Self::Join => {
-                fleet.add_node(Entry::Joins);
+                fleet.add_node(JoinMethod::Joins);
                 None
             }
-            Self::Remove => fleet.choose_leaver(chance).map(|name| format!("LEAVE {name}")),
-            Self::Replace => fleet.choose_leaver(chance).and_then(|old| {
-                let new = fleet.add_node(Entry::Waits)?;
+            Self::Remove => fleet.choose_leaver(random).map(|name| format!("LEAVE {name}")),
+            Self::Replace => fleet.choose_leaver(random).and_then(|old| {
+                let new = fleet.add_node(JoinMethod::Waits)?;
                 fleet.run_for(SECOND);
                 Some(format!("JOIN {} {} {old}", fleet.name(new), fleet.address(new)))
             }),
             Self::Policy => {
-                let voters = if chance.one_in(2) { 5 } else { 3 };
+                let voters = if random.one_in(2) { 5 } else { 3 };
                 fleet.most_voters_wanted = fleet.most_voters_wanted.max(voters);
                 Some(format!("POLICY replace-after 4s voters {voters}"))
             }
@@ -112,12 +112,12 @@ impl Operation {
             {
                 None
             }
-            Self::SplitNamespace => return namespaces::split(fleet, chance, 1),
-            Self::SpreadNamespace => return namespaces::split(fleet, chance, 2),
-            Self::ChangeCaches => return namespaces::change_caches(fleet, chance),
-            Self::ChangeQuota => return quotas::change(fleet, chance),
+            Self::SplitNamespace => return namespaces::split(fleet, random, 1),
+            Self::SpreadNamespace => return namespaces::split(fleet, random, 2),
+            Self::ChangeCaches => return namespaces::change_caches(fleet, random),
+            Self::ChangeQuota => return quotas::change(fleet, random),
             Self::Grow => Some(format!("GROW {} FORCE", shards + 1)),
-            Self::Split => Some(format!("SPLIT {}", chance.below(16384))),
+            Self::Split => Some(format!("SPLIT {}", random.below(16384))),
             Self::Balance => Some("BALANCE".to_owned()),
             Self::Cancel => Some("CANCEL".to_owned()),
             Self::Backup => {
@@ -126,7 +126,7 @@ impl Operation {
             }
         };
         if let Some(command) = command {
-            fleet.send(chance, &command);
+            fleet.send(random, &command);
         }
     }
 
@@ -148,24 +148,28 @@ impl Operation {
     }
 }
 
-fn start_random_operation(fleet: &mut Fleet, profile: &Profile, chance: &mut Chance) -> Operation {
-    let operation = *chance.pick(profile.operations).unwrap();
+fn start_random_operation(
+    fleet: &mut TestCluster,
+    profile: &Profile,
+    random: &mut Random,
+) -> Operation {
+    let operation = *random.pick(profile.operations).unwrap();
     fleet.record(&format!("{operation:?}"));
-    operation.start(fleet, chance);
+    operation.start(fleet, random);
     operation
 }
 
-fn play_rounds(fleet: &mut Fleet, profile: &Profile, chance: &mut Chance) -> Verdict {
+fn play_rounds(fleet: &mut TestCluster, profile: &Profile, random: &mut Random) -> Verdict {
     for _ in 0..profile.rounds {
-        let triggers = start_random_operation(fleet, profile, chance).triggers();
-        let fault = Fault::inject(fleet, chance, profile.faults, &triggers);
-        if chance.one_in(3) {
-            fleet.run_for(chance.duration(Duration::ZERO..SECOND));
-            start_random_operation(fleet, profile, chance);
+        let triggers = start_random_operation(fleet, profile, random).triggers();
+        let fault = Fault::inject(fleet, random, profile.faults, &triggers);
+        if random.one_in(3) {
+            fleet.run_for(random.duration(Duration::ZERO..SECOND));
+            start_random_operation(fleet, profile, random);
         }
-        fault.run_to_end(fleet, chance);
-        if chance.one_in(3) {
-            fleet.run_for(chance.duration(SECOND..3 * SECOND));
+        fault.run_to_end(fleet, random);
+        if random.one_in(3) {
+            fleet.run_for(random.duration(SECOND..3 * SECOND));
         } else {
             checks::converges(fleet)?;
         }
@@ -182,10 +186,10 @@ fn play_rounds(fleet: &mut Fleet, profile: &Profile, chance: &mut Chance) -> Ver
 }
 
 fn play(profile: &Profile, seed: u64) -> Verdict {
-    let mut chance = Chance::new(seed, "operator");
-    let mut fleet = Fleet::new(seed, profile, &mut chance);
+    let mut random = Random::new(seed, "operator");
+    let mut fleet = TestCluster::new(seed, profile, &mut random);
     let _logs = fleet.sim.world.capture_logs();
-    let verdict = play_rounds(&mut fleet, profile, &mut chance);
+    let verdict = play_rounds(&mut fleet, profile, &mut random);
     eprint!("{}", fleet.sim.world.trace_text());
     verdict.map_err(|failure| format!("{failure}\nafter:\n{}", fleet.history.join("\n")))
 }

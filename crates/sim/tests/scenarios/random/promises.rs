@@ -11,7 +11,7 @@ use quorate_engine::EngineKind;
 use quorate_env::Env;
 use quorate_env::tasks::Task;
 use quorate_sim::resp::Frame;
-use quorate_sim::world::Chance;
+use quorate_sim::world::Random;
 
 use super::{SHARDS, Verdict, check_seeds, ensure, recover, strike};
 use crate::memory::limited_with_shards;
@@ -26,7 +26,7 @@ const CACHE: &str = "redis.call('HSET', KEYS[1], 'a', string.rep('v', 250000), '
     return redis.call('EXPIRE', KEYS[1], 9000)";
 
 #[derive(Debug, Default)]
-struct Book {
+struct CheckResults {
     wrong: Vec<String>,
     /// How often each kind of client has checked its guarantee.
     checked: BTreeMap<&'static str, u64>,
@@ -46,7 +46,7 @@ struct Client {
     env: Env,
     node: u64,
     connection: Connection,
-    book: Rc<RefCell<Book>>,
+    book: Rc<RefCell<CheckResults>>,
 }
 
 fn text(frame: &Frame) -> &str {
@@ -156,7 +156,7 @@ impl Client {
     }
 }
 
-fn start_client(sim: &mut Sim, node: u64, kind: u64, book: Rc<RefCell<Book>>) {
+fn start_client(sim: &mut Sim, node: u64, kind: u64, book: Rc<RefCell<CheckResults>>) {
     let addr = sim.cluster.addresses()[usize::try_from(node - 1).unwrap()].clone();
     let host = sim.world.add_host("a client");
     sim.world.start(host, move |env| -> Task {
@@ -183,27 +183,27 @@ fn start_client(sim: &mut Sim, node: u64, kind: u64, book: Rc<RefCell<Book>>) {
 }
 
 fn play(seed: u64, shards: u16) -> Verdict {
-    let mut chance = Chance::new(seed, "promises");
+    let mut random = Random::new(seed, "promises");
     let engine = if seed % 3 == 2 { EngineKind::Disk } else { EngineKind::Memory };
     let (mut sim, _) = limited_with_shards(engine, shards);
     assert_eq!(sim.ask(1, &["CONFIG", "SET", "maxmemory-policy", "volatile-lru"]).0, ok());
     assert_eq!(sim.ask(1, &["XGROUP", "CREATE", "stream", "g", "$", "MKSTREAM"]).0, ok());
     let accounts = ["debit", if shards == 0 { "credit" } else { "{debit}credit" }];
-    let book = Rc::new(RefCell::new(Book { accounts, ..Book::default() }));
+    let book = Rc::new(RefCell::new(CheckResults { accounts, ..CheckResults::default() }));
     for (node, kind) in (1..=3).flat_map(|node| (0..6).map(move |kind| (node, kind))) {
         start_client(&mut sim, node, kind, Rc::clone(&book));
     }
     for round in 0..5 {
         // Target the leader of each Raft group in turn.
         sim.group = ShardId(round % (shards + 1));
-        sim.run_for(chance.duration(Duration::from_millis(600)..Duration::from_millis(1500)));
+        sim.run_for(random.duration(Duration::from_millis(600)..Duration::from_millis(1500)));
         let applied = sim.statuses().iter().map(|it| it.applied).max().unwrap();
         if shards == 0
-            && let Ok(index) = sim.back_up(chance.within(1..4))
+            && let Ok(index) = sim.back_up(random.within(1..4))
         {
             ensure(index >= applied, || format!("a backup at {index} lacks entry {applied}"))?;
         }
-        strike(&mut sim, &mut chance, None);
+        strike(&mut sim, &mut random, None);
     }
     book.borrow_mut().is_over = true;
     recover(&mut sim);

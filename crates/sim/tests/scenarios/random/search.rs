@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use quorate_engine::EngineKind;
 use quorate_sim::resp::Frame;
-use quorate_sim::world::{Chance, Kill};
+use quorate_sim::world::{KillMode, Random};
 
 use super::{Verdict, check_seeds, ensure};
 use crate::sim::{Sim, ok};
@@ -19,11 +19,11 @@ const QUERIES: [&str; 6] =
     ["@g:{t0}", "@g:{t1} @n:[1 9]", "@g:{t2}|@n:[0 0]", "cups|öl", "\"green tea\"", "@g:{t0} gr*"];
 const WORDS: [&str; 5] = ["green", "tea", "cup", "cups", "Öl"];
 
-fn random_write(chance: &mut Chance) -> String {
-    let [key, other] = [(); 2].map(|()| format!("k{}", chance.within(8..20)));
-    let (tag, number) = (chance.below(3), chance.below(4));
-    let text = [(); 3].map(|()| WORDS[usize::try_from(chance.below(5)).unwrap()]).join(".");
-    match chance.below(60) {
+fn random_write(random: &mut Random) -> String {
+    let [key, other] = [(); 2].map(|()| format!("k{}", random.within(8..20)));
+    let (tag, number) = (random.below(3), random.below(4));
+    let text = [(); 3].map(|()| WORDS[usize::try_from(random.below(5)).unwrap()]).join(".");
+    match random.below(60) {
         0..=11 => format!("HSET {key} g t{tag} n {number} t {text}"),
         12..=21 => format!(r#"JSON.SET {key} $ ["t{tag}",{number},"{text}"]"#),
         22..=29 => format!("RENAME {key} {other}"),
@@ -32,7 +32,7 @@ fn random_write(chance: &mut Chance) -> String {
         38..=40 => format!("PEXPIRE {key} 100"),
         41..=43 => format!("HPEXPIRE {key} 100 FIELDS 1 g"),
         44..=46 => format!("EVAL redis.call('HINCRBY',KEYS[1],'n',1) 1 {key}"),
-        47..=57 => format!("SETRANGE kfiller{} 200000 x", chance.bits()),
+        47..=57 => format!("SETRANGE kfiller{} 200000 x", random.bits()),
         58 => "FT.DROPINDEX h".to_owned(),
         _ => format!("DEL {key}"),
     }
@@ -55,15 +55,15 @@ fn compare(sim: &mut Sim, node: u64) -> Result<u64, String> {
 }
 
 fn play(seed: u64) -> Verdict {
-    let mut chance = Chance::new(seed, "search");
+    let mut random = Random::new(seed, "search");
     let engine = if seed.is_multiple_of(2) { EngineKind::Memory } else { EngineKind::Disk };
     let mut sim = Sim::of_three(seed, engine, 0, |_, config| config.max_memory_bytes = 1 << 20);
     assert_eq!(sim.ask(1, &["CONFIG", "SET", "maxmemory-policy", "allkeys-random"]).0, ok());
     let mut nonempty = 0;
     let mut has_evicted = false;
     for step in 0..STEPS {
-        let node = chance.within(1..4);
-        let mut lines = vec![random_write(&mut chance), random_write(&mut chance)];
+        let node = random.within(1..4);
+        let mut lines = vec![random_write(&mut random), random_write(&mut random)];
         if step == STEPS / 2 {
             lines.push("FLUSHALL".to_owned());
         } else if step % 10 == 2 {
@@ -75,12 +75,12 @@ fn play(seed: u64) -> Verdict {
         }
         has_evicted |= sim.status(node).evicted_keys > 0;
         if step % 50 == 40 {
-            sim.stop(node, Kill::Power);
+            sim.stop(node, KillMode::Power);
             sim.start(node);
             sim.run_for(Duration::from_secs(10));
         }
-        sim.run_for(Duration::from_millis(chance.below(2) * 150));
-        nonempty += compare(&mut sim, chance.within(1..4))?;
+        sim.run_for(Duration::from_millis(random.below(2) * 150));
+        nonempty += compare(&mut sim, random.within(1..4))?;
     }
     ensure(nonempty > STEPS / 4, || format!("only {nonempty} searches had results"))?;
     ensure(has_evicted || engine == EngineKind::Disk, || "no key was evicted".to_owned())?;

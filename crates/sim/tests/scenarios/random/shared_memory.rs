@@ -8,9 +8,9 @@ use std::time::Duration;
 use quorate_api::Api as _;
 use quorate_engine::EngineKind;
 use quorate_sim::cluster::NodeSpec;
-use quorate_sim::observe::Hashing;
+use quorate_sim::observe::HashFrequency;
 use quorate_sim::resp::Frame;
-use quorate_sim::world::{Chance, Kill};
+use quorate_sim::world::{KillMode, Random};
 
 use super::{Verdict, check_seeds, ensure, strike};
 use crate::growth_faults::comes_to_rest_with;
@@ -35,9 +35,9 @@ const PAUSE: Duration = Duration::from_millis(10);
 const TAGS: usize = 6;
 const STEPS: usize = 24;
 
-struct Cache {
+struct CacheCluster {
     sim: Sim,
-    chance: Chance,
+    random: Random,
     shards: u16,
     machines: u64,
     /// The node that is down or partitioned.
@@ -51,10 +51,10 @@ struct Cache {
     written: usize,
 }
 
-impl Cache {
+impl CacheCluster {
     fn new(seed: u64) -> Self {
-        let mut chance = Chance::new(seed, "cache");
-        let (shards, on_disk) = ([1, 2, 4][chance.index(3)], chance.within(1..10));
+        let mut random = Random::new(seed, "cache");
+        let (shards, on_disk) = ([1, 2, 4][random.index(3)], random.within(1..10));
         let look = move |spec: &mut NodeSpec| {
             (spec.shards, spec.may_grow) = (shards, true);
             spec.engine =
@@ -64,15 +64,15 @@ impl Cache {
             (config.max_memory_bytes, config.scrub_every) = (LIMIT, Duration::from_hours(24));
             (config.segment_bytes, config.snapshot_log_bytes) = (16 << 20, 16 << 20);
         });
-        sim.cluster.watch().set_hashing(Hashing::Never);
-        let spares_lasting = chance.one_in(2);
+        sim.cluster.watch().set_hashing(HashFrequency::Never);
+        let spares_lasting = random.one_in(2);
         let policy = if spares_lasting { "volatile-lru" } else { "allkeys-lru" };
         assert_eq!(sim.ask(1, &["CONFIG", "SET", "maxmemory-policy", policy]).0, ok());
         assert_eq!(order(&mut sim, "BALANCE"), Frame::Array(Vec::new()));
         let (keys, lasting) = Default::default();
         Self {
             sim,
-            chance,
+            random,
             shards,
             machines: 3,
             away: None,
@@ -85,27 +85,27 @@ impl Cache {
 
     /// Some of the keys of one hash tag.
     fn some_keys(&mut self) -> Vec<String> {
-        let (tag, count) = (format!("{{{}}}", self.chance.index(TAGS)), self.chance.index(FULL));
+        let (tag, count) = (format!("{{{}}}", self.random.index(TAGS)), self.random.index(FULL));
         self.keys.iter().filter(|key| key.starts_with(&tag)).take(count).cloned().collect()
     }
 
     /// Picks a node that is neither down nor partitioned.
     fn some_machine(&mut self) -> u64 {
         let near = Vec::from_iter((1..=self.machines).filter(|it| self.away != Some(*it)));
-        near[self.chance.index(near.len())]
+        near[self.random.index(near.len())]
     }
 
     /// Writes keys with one hash tag, one at a time. A full cache may refuse one write, because a
     /// late memory report can keep the other shards from evicting in time.
     fn write(&mut self) -> Verdict {
-        let (tag, count) = (self.chance.index(TAGS), 1 + self.chance.index(FULL * 3 / 4));
+        let (tag, count) = (self.random.index(TAGS), 1 + self.random.index(FULL * 3 / 4));
         let (number, value) = (self.some_machine(), "x".repeat(VALUE_BYTES));
-        let lasting_in_four = [0, 0, 3, 4][self.chance.index(4)];
+        let lasting_in_four = [0, 0, 3, 4][self.random.index(4)];
         let mut was_refused = false;
         for _ in 0..count {
             self.written += 1;
             let key = format!("{{{tag}}}{}", self.written);
-            let lasts = self.chance.below(4) < lasting_in_four && self.lasting.len() < LASTING_MAX;
+            let lasts = self.random.below(4) < lasting_in_four && self.lasting.len() < LASTING_MAX;
             let words = &["SET", &key, &value, "EX", "99999"][..if lasts { 3 } else { 5 }];
             let mut reply = self.sim.ask(number, words).0;
             if is_oom(&reply)
@@ -167,20 +167,20 @@ impl Cache {
         let (victim, mut groups) = (self.some_machine(), Vec::from_iter(0..=self.shards));
         self.away = Some(victim);
         self.cut(victim, &groups);
-        if self.chance.one_in(2) {
-            self.sim.stop(victim, Kill::Power);
+        if self.random.one_in(2) {
+            self.sim.stop(victim, KillMode::Power);
         }
         // A missing node's last reported memory usage counts for 30 seconds.
         self.sim.run_for(35 * SECOND);
-        if !self.chance.one_in(4) {
+        if !self.random.one_in(4) {
             self.flush();
         }
         self.write()?;
         self.sim.cluster.start_all(&mut self.sim.world);
         while !groups.is_empty() {
-            groups.swap_remove(self.chance.index(groups.len()));
+            groups.swap_remove(self.random.index(groups.len()));
             self.cut(victim, &groups);
-            self.sim.run_for(self.chance.duration(Duration::ZERO..4 * SECOND));
+            self.sim.run_for(self.random.duration(Duration::ZERO..4 * SECOND));
         }
         self.away = None;
         Ok(())
@@ -189,7 +189,7 @@ impl Cache {
     /// Performs a random step. Returns its name, and how many copies of the keys it may have
     /// needed.
     fn step(&mut self) -> Result<(&'static str, usize), String> {
-        match self.chance.below(20) {
+        match self.random.below(20) {
             0 => {
                 for key in self.change("DEL KEY", FULL) {
                     self.keys.remove(&key);
@@ -219,12 +219,12 @@ impl Cache {
                 Ok(("small keys without a TTL", 1))
             }
             6 => {
-                strike(&mut self.sim, &mut self.chance, None);
+                strike(&mut self.sim, &mut self.random, None);
                 Ok(("a fault", 1))
             }
             7 => {
                 let all = 1..=self.machines;
-                all.clone().for_each(|number| self.sim.stop(number, Kill::Power));
+                all.clone().for_each(|number| self.sim.stop(number, KillMode::Power));
                 all.for_each(|number| self.sim.start(number));
                 Ok(("a restart of all", 1))
             }
@@ -278,7 +278,7 @@ impl Cache {
 }
 
 fn play(seed: u64) -> Verdict {
-    let mut cache = Cache::new(seed);
+    let mut cache = CacheCluster::new(seed);
     for nth in 0..STEPS {
         cache.sim.world.forget_steps();
         let (what, copies) = cache.step().map_err(|wrong| format!("step {nth}: {wrong}"))?;

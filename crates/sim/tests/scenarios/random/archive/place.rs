@@ -17,14 +17,14 @@ use quorate_env::Env;
 use quorate_node::Node;
 use quorate_offline::backup::BlockReader;
 use quorate_sim::cluster::NodeSpec;
-use quorate_sim::world::Chance;
+use quorate_sim::world::Random;
 use tokio::sync::mpsc;
 
 #[derive(Debug, Default)]
 pub(crate) struct Contents {
     pub(crate) files: BTreeMap<String, Vec<u8>>,
     /// If set, some calls fail, either before or after they take effect.
-    pub(crate) faults: Option<Chance>,
+    pub(crate) faults: Option<Random>,
     pub(crate) is_down: bool,
     /// The nodes whose archive requests hang.
     pub(crate) hanging: Vec<u64>,
@@ -35,20 +35,20 @@ pub(crate) struct Contents {
 }
 
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Place(Arc<Mutex<Contents>>);
+pub(crate) struct FakeBucket(Arc<Mutex<Contents>>);
 
 pub(crate) fn schedule() -> Schedule {
     let (every, archive_every) = (Duration::from_hours(1), Some(Duration::from_secs(1)));
     Schedule { destination: "place".to_owned(), every, archive_every, ..Schedule::default() }
 }
 
-impl Place {
+impl FakeBucket {
     pub(crate) fn contents(&self) -> MutexGuard<'_, Contents> {
         self.0.lock().unwrap()
     }
 
     fn is_struck(&self, one_in: u64) -> bool {
-        self.contents().faults.as_mut().is_some_and(|chance| chance.one_in(one_in))
+        self.contents().faults.as_mut().is_some_and(|random| random.one_in(one_in))
     }
 
     fn call<T>(&self, act: impl FnOnce(&mut Contents) -> Option<T>) -> io::Result<T> {
@@ -156,15 +156,15 @@ impl Place {
     }
 }
 
-impl std::fmt::Display for Place {
+impl std::fmt::Display for FakeBucket {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str("place")
     }
 }
 
-struct Uploading<'a>(&'a Place, String, Vec<u8>);
+struct FakeUpload<'a>(&'a FakeBucket, String, Vec<u8>);
 
-impl Write for Uploading<'_> {
+impl Write for FakeUpload<'_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         self.2.write(bytes)
     }
@@ -174,7 +174,7 @@ impl Write for Uploading<'_> {
     }
 }
 
-impl Upload for Uploading<'_> {
+impl Upload for FakeUpload<'_> {
     fn finish(self: Box<Self>) -> io::Result<u64> {
         let Self(place, name, mut bytes) = *self;
         if place.is_struck(25) {
@@ -186,7 +186,7 @@ impl Upload for Uploading<'_> {
     }
 }
 
-impl Destination for Place {
+impl Destination for FakeBucket {
     fn is_directory(&self) -> bool {
         false
     }
@@ -202,7 +202,7 @@ impl Destination for Place {
     }
 
     fn create(&self, name: &str, _: u64) -> io::Result<Box<dyn Upload + '_>> {
-        Ok(Box::new(Uploading(self, name.to_owned(), Vec::new())))
+        Ok(Box::new(FakeUpload(self, name.to_owned(), Vec::new())))
     }
 
     fn open(&self, file: &File) -> io::Result<Box<dyn Read>> {

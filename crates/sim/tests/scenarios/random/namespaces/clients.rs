@@ -8,13 +8,13 @@ use std::time::Duration;
 use quorate_env::Env;
 use quorate_env::tasks::Task;
 use quorate_sim::check::linearizable;
-use quorate_sim::check::queue::{self, Pushed, Queues};
+use quorate_sim::check::queue::{self, PushOutcome, Queues};
 use quorate_sim::client::connection::outcome;
 use quorate_sim::client::within;
-use quorate_sim::history::{Asker, Command, History, Key, Outcome};
+use quorate_sim::history::{ClientId, Command, History, Key, Outcome};
 use quorate_sim::resp::Frame;
 use quorate_sim::shards::{database, in_database};
-use quorate_sim::world::{Chance, Now};
+use quorate_sim::world::{Random, TrueClock};
 
 use super::{Faults, Prefix};
 use crate::memory::send;
@@ -33,13 +33,13 @@ const SCRIPT: &str = "local\tall={};for\ti,line\tin\tipairs(ARGV)\tdo\tlocal\two
 
 /// Keys that stay in one scope. Their names include the database, as in a [`History`].
 #[derive(Clone)]
-pub(super) struct Application {
+pub(super) struct KeyGroup {
     registers: Vec<Key>,
     /// Two lists in one database.
     lists: [Key; 2],
 }
 
-impl Application {
+impl KeyGroup {
     pub(super) fn new(prefixes: &[Prefix], tag: &str) -> Self {
         let key = |(db, prefix): Prefix, name: &str| {
             Key::from(in_database(db.into(), &format!("{prefix}{tag}{name}")))
@@ -60,7 +60,7 @@ fn name(key: &str) -> &str {
 
 /// Returns the requests for one operation. Several commands become a transaction, or a script that
 /// declares only the first key.
-fn requests(commands: &[Command], chance: &mut Chance) -> Vec<String> {
+fn requests(commands: &[Command], random: &mut Random) -> Vec<String> {
     let mut lines = Vec::new();
     for command in commands {
         let key: &str = command.key();
@@ -69,7 +69,7 @@ fn requests(commands: &[Command], chance: &mut Chance) -> Vec<String> {
     if commands.len() == 1 {
         return lines;
     }
-    if chance.one_in(2) {
+    if random.one_in(2) {
         return [vec!["MULTI".to_owned()], lines, vec!["EXEC".to_owned()]].concat();
     }
     let first = commands[0].key();
@@ -79,7 +79,7 @@ fn requests(commands: &[Command], chance: &mut Chance) -> Vec<String> {
 
 /// What all clients have observed.
 #[derive(Default)]
-struct Records {
+struct Observations {
     history: RefCell<History>,
     queues: RefCell<Queues>,
     /// Errors that only a fault may cause.
@@ -102,12 +102,12 @@ enum Role {
 
 struct Client {
     env: Env,
-    now: Now,
-    chance: Chance,
+    now: TrueClock,
+    random: Random,
     address: String,
     connection: Option<Connection>,
-    asker: Asker,
-    records: Rc<Records>,
+    client_id: ClientId,
+    records: Rc<Observations>,
 }
 
 impl Client {
@@ -115,11 +115,11 @@ impl Client {
         while !self.records.is_stopping.get() {
             if self.connection.is_none() {
                 self.connection = Some(Connection::open(&self.env, &self.address).await);
-                self.asker.connection += 1;
+                self.client_id.connection += 1;
             }
             match &role {
                 Role::Registers(keys) => {
-                    let length = self.chance.within(1..4);
+                    let length = self.random.within(1..4);
                     let operations = Vec::from_iter((0..length).map(|_| self.draw(keys)));
                     self.pipeline(operations).await;
                 }
@@ -131,7 +131,7 @@ impl Client {
                     }
                 }
             }
-            self.env.clock.sleep(self.chance.duration(Duration::ZERO..SECOND / 8)).await;
+            self.env.clock.sleep(self.random.duration(Duration::ZERO..SECOND / 8)).await;
         }
         if let Role::Registers(keys) = role {
             // Because this read uses all keys, the checker treats the keys as one object.
@@ -184,14 +184,14 @@ impl Client {
     }
 
     fn unique_value(&mut self) -> String {
-        format!("v{:x}", self.chance.bits())
+        format!("v{:x}", self.random.bits())
     }
 
     fn draw(&mut self, keys: &[Key]) -> Vec<Command> {
         let mut commands = Vec::new();
-        for _ in 0..self.chance.within(1..4) {
-            let key = Rc::clone(self.chance.pick(keys).unwrap());
-            commands.push(if self.chance.one_in(2) {
+        for _ in 0..self.random.within(1..4) {
+            let key = Rc::clone(self.random.pick(keys).unwrap());
+            commands.push(if self.random.one_in(2) {
                 Command::Get(key)
             } else {
                 Command::Set(key, self.unique_value().into())
@@ -205,8 +205,8 @@ impl Client {
     async fn pipeline(&mut self, operations: Vec<Vec<Command>>) {
         let mut pending = Vec::new();
         for commands in operations {
-            let (lines, now) = (requests(&commands, &mut self.chance), self.now.get());
-            let id = self.records.history.borrow_mut().call(now, self.asker, commands.clone());
+            let (lines, now) = (requests(&commands, &mut self.random), self.now.get());
+            let id = self.records.history.borrow_mut().call(now, self.client_id, commands.clone());
             self.send(&lines).await;
             pending.push((id, commands, lines));
         }
@@ -224,12 +224,12 @@ impl Client {
     }
 
     async fn push(&mut self, lists: &[Key; 2]) {
-        let (list, element) = (&lists[self.chance.index(2)], self.unique_value());
+        let (list, element) = (&lists[self.random.index(2)], self.unique_value());
         let request = format!("RPUSH {} {element}", name(list));
         let pushed = match self.ask(database(list), &request).await {
-            Ok(_) => Pushed::Done,
-            Err(Outcome::NotApplied(_)) => Pushed::Refused,
-            Err(_) => Pushed::Unknown,
+            Ok(_) => PushOutcome::Done,
+            Err(Outcome::NotApplied(_)) => PushOutcome::Refused,
+            Err(_) => PushOutcome::Unknown,
         };
         self.records.queues.borrow_mut().pushed.insert(element, pushed);
         // The consumer must be faster than the producer, or BLPOP would never block.
@@ -289,26 +289,27 @@ impl Client {
 
 /// All clients of a run.
 pub(super) struct Clients {
-    records: Rc<Records>,
-    applications: Vec<Application>,
+    records: Rc<Observations>,
+    applications: Vec<KeyGroup>,
 }
 
 impl Clients {
-    pub(super) fn start(sim: &mut Sim, applications: Vec<Application>) -> Self {
-        let (records, mut roles) = (Rc::<Records>::default(), vec![Role::Scanner]);
-        for Application { registers, lists } in applications.iter().cloned() {
+    pub(super) fn start(sim: &mut Sim, applications: Vec<KeyGroup>) -> Self {
+        let (records, mut roles) = (Rc::<Observations>::default(), vec![Role::Scanner]);
+        for KeyGroup { registers, lists } in applications.iter().cloned() {
             roles.extend([Role::Registers(registers.clone()), Role::Registers(registers)]);
             roles.extend([Role::Producer(lists.clone()), Role::Consumer(lists)]);
         }
         for (session, role) in (1_u32..).zip(roles) {
             let label = format!("client {session}");
-            let (host, mut chance) = (sim.world.add_host(&label), sim.world.chance(&label));
-            let address = sim.cluster.addresses().swap_remove(chance.index(3));
+            let (host, mut random) = (sim.world.add_host(&label), sim.world.random(&label));
+            let address = sim.cluster.addresses().swap_remove(random.index(3));
             let (now, records) = (sim.world.clock(), Rc::clone(&records));
-            let asker = Asker { session, ..Asker::default() };
+            let client_id = ClientId { session, ..ClientId::default() };
             records.running.update(|count| count + 1);
             sim.world.start(host, move |env| -> Task {
-                let client = Client { env, now, chance, address, connection: None, asker, records };
+                let client =
+                    Client { env, now, random, address, connection: None, client_id, records };
                 Box::pin(client.run(role))
             });
         }

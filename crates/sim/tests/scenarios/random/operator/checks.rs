@@ -14,14 +14,18 @@ use quorate_offline::archive::ReplayState;
 use quorate_sim::resp::Frame;
 
 use super::SECOND;
-use super::fleet::Fleet;
+use super::fleet::TestCluster;
 use crate::random::{Verdict, ensure};
 
 /// Longer than the pause after a failed leadership transfer, and than the delay of any alarm.
 const DEADLINE: Duration = Duration::from_secs(100);
 
 /// Runs the cluster until `check` passes.
-fn eventually(fleet: &mut Fleet, interval: Duration, check: fn(&Fleet) -> Verdict) -> Verdict {
+fn eventually(
+    fleet: &mut TestCluster,
+    interval: Duration,
+    check: fn(&TestCluster) -> Verdict,
+) -> Verdict {
     let deadline = fleet.sim.world.now() + DEADLINE;
     loop {
         fleet.run_for(interval);
@@ -36,7 +40,7 @@ fn eventually(fleet: &mut Fleet, interval: Duration, check: fn(&Fleet) -> Verdic
 
 /// Every operation finishes, every group has the voters that the policy demands, and no stray
 /// directory remains. All nodes are healthy by now, so no obstacle is accepted as an excuse.
-pub(super) fn converges(fleet: &mut Fleet) -> Verdict {
+pub(super) fn converges(fleet: &mut TestCluster) -> Verdict {
     fleet.join_waiting_nodes();
     eventually(fleet, SECOND, has_converged)
         .map_err(|failure| format!("{failure}\n{}", describe_members(fleet)))?;
@@ -44,7 +48,7 @@ pub(super) fn converges(fleet: &mut Fleet) -> Verdict {
     Ok(())
 }
 
-fn has_converged(fleet: &Fleet) -> Verdict {
+fn has_converged(fleet: &TestCluster) -> Verdict {
     let root = fleet.sim.status(fleet.sim.leader().ok_or("the root group has no leader")?);
     let nodes = BTreeSet::from_iter(fleet.nodes().into_iter().map(|number| fleet.address(number)));
     let members = BTreeSet::from_iter(root.members.iter().map(|member| member.addr.clone()));
@@ -73,7 +77,7 @@ fn has_converged(fleet: &Fleet) -> Verdict {
 }
 
 /// One line for each running member of each group. Voters are marked with `*`.
-fn describe_members(fleet: &Fleet) -> String {
+fn describe_members(fleet: &TestCluster) -> String {
     let mut text = String::new();
     for (_, group, node) in fleet.sim.cluster.watch().members() {
         let status = node.status();
@@ -90,12 +94,12 @@ fn describe_members(fleet: &Fleet) -> String {
 
 /// No group has replaced a voter by first adding one. An additional voter raises the quorum while
 /// the failed voter still counts.
-pub(super) fn swapped_voters(fleet: &Fleet) -> Verdict {
+pub(super) fn swapped_voters(fleet: &TestCluster) -> Verdict {
     let (most, wanted) = (fleet.sim.cluster.watch().most_voters(), fleet.most_voters_wanted);
     ensure(most <= wanted, || format!("a group had {most} voters, and the policy wants {wanted}"))
 }
 
-pub(super) fn keeps_acknowledged_writes(fleet: &mut Fleet) -> Verdict {
+pub(super) fn keeps_acknowledged_writes(fleet: &mut TestCluster) -> Verdict {
     fleet.shared.stops_writing.set(true);
     fleet.run_for(SECOND);
     let keys = fleet.shared.acknowledged.borrow().clone();
@@ -109,7 +113,7 @@ pub(super) fn keeps_acknowledged_writes(fleet: &mut Fleet) -> Verdict {
 
 /// Every acknowledged write can be restored. Only if some nodes have no backup location may an
 /// alarm report the problem instead.
-pub(super) fn restores_or_raises_alarm(fleet: &mut Fleet) -> Verdict {
+pub(super) fn restores_or_raises_alarm(fleet: &mut TestCluster) -> Verdict {
     eventually(fleet, 10 * SECOND, |fleet| {
         let members = fleet.sim.cluster.watch().members();
         let mut alarms = members.iter().flat_map(|(.., node)| node.status().alarms);
@@ -124,7 +128,7 @@ pub(super) fn restores_or_raises_alarm(fleet: &mut Fleet) -> Verdict {
 }
 
 /// Returns the records of all groups at the end of the archive, as text.
-fn restore(fleet: &Fleet) -> Result<String, String> {
+fn restore(fleet: &TestCluster) -> Result<String, String> {
     let mut records = Vec::new();
     let mut take = |replay: &ReplayState| {
         let mut append = |bytes: &[u8]| {

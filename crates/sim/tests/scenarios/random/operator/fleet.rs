@@ -10,14 +10,14 @@ use quorate_api::versioned::first;
 use quorate_engine::EngineKind;
 use quorate_env::Env;
 use quorate_node::{Config, JoinMode, Node};
-use quorate_sim::client::operator::Leaving;
+use quorate_sim::client::operator::RemovalReason;
 use quorate_sim::cluster::{NodeSpec, OPERATOR_PORT, PORT};
-use quorate_sim::world::{Chance, Ending, Kill, SimTime};
+use quorate_sim::world::{ExitReason, KillMode, Random, SimTime};
 
 use super::{Profile, SECOND};
 use crate::healing::order;
 use crate::queues::Connection;
-use crate::random::archive::place::{Place, schedule};
+use crate::random::archive::place::{FakeBucket, schedule};
 use crate::sim::{Sim, ok};
 
 /// No host is used twice, so this limits the joins of a run.
@@ -27,7 +27,7 @@ const SUPERVISE_EVERY: Duration = Duration::from_millis(200);
 
 /// How a new node enters the cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Entry {
+pub(super) enum JoinMethod {
     Joins,
     /// The node waits until an operator adds it.
     Waits,
@@ -36,7 +36,7 @@ pub(super) enum Entry {
 #[derive(Clone, Copy, Debug)]
 struct Flags {
     port: u16,
-    entry: Entry,
+    entry: JoinMethod,
 }
 
 /// The state that the test shares with the nodes' start-up code and with the client.
@@ -64,8 +64,8 @@ impl Shared {
         let others = others.into_values().collect();
         match self.nodes.borrow()[&number].entry {
             _ if number == 1 => {}
-            Entry::Joins => config.entrance = JoinMode::Join(others),
-            Entry::Waits => config.entrance = JoinMode::Wait,
+            JoinMethod::Joins => config.entrance = JoinMode::Join(others),
+            JoinMethod::Waits => config.entrance = JoinMode::Wait,
         }
     }
 
@@ -88,10 +88,10 @@ impl Shared {
     }
 }
 
-pub(super) struct Fleet {
+pub(super) struct TestCluster {
     pub(super) sim: Sim,
     pub(super) shared: Rc<Shared>,
-    pub(super) location: Place,
+    pub(super) location: FakeBucket,
     /// False if the nodes that join later have default flags, and thus no backup location.
     pub(super) all_archive: bool,
     /// The highest number of voters that any policy has specified.
@@ -106,15 +106,15 @@ pub(super) struct Fleet {
     removed: BTreeSet<u64>,
 }
 
-impl Fleet {
+impl TestCluster {
     /// Starts three voters with an archive and a policy, and the spares of `profile`.
-    pub(super) fn new(seed: u64, profile: &Profile, chance: &mut Chance) -> Self {
-        let shards = *chance.pick(profile.shards).unwrap();
-        let all_archive = chance.one_in(2);
+    pub(super) fn new(seed: u64, profile: &Profile, random: &mut Random) -> Self {
+        let shards = *random.pick(profile.shards).unwrap();
+        let all_archive = random.one_in(2);
         // A single node with a backup location soon loses a shard; three rarely lose the same one.
         let archivers = if seed.is_multiple_of(3) { 3 } else { 1 };
-        let (shared, location) = (Rc::<Shared>::default(), Place::default());
-        let flags = Flags { port: PORT, entry: Entry::Joins };
+        let (shared, location) = (Rc::<Shared>::default(), FakeBucket::default());
+        let flags = Flags { port: PORT, entry: JoinMethod::Joins };
         shared.nodes.borrow_mut().extend([1, 2, 3].map(|number| (number, flags)));
         let look = move |spec: &mut NodeSpec| {
             let is_on_disk = (seed + spec.number).is_multiple_of(4);
@@ -133,7 +133,7 @@ impl Fleet {
             sim.status(1).backup.is_some_and(|backup| backup.history.last.is_some())
         });
         assert_eq!(order(&mut sim, "POLICY replace-after 4s"), ok());
-        if shards > 0 && !chance.one_in(3) {
+        if shards > 0 && !random.one_in(3) {
             order(&mut sim, "BALANCE");
         }
         let (client, of_client) = (sim.world.add_host("writer"), Rc::clone(&shared));
@@ -150,8 +150,8 @@ impl Fleet {
             next_host: 4,
             removed: BTreeSet::new(),
         };
-        for _ in 0..chance.within(profile.spares.clone()) {
-            fleet.add_node(Entry::Joins);
+        for _ in 0..random.within(profile.spares.clone()) {
+            fleet.add_node(JoinMethod::Joins);
         }
         fleet.run_for(3 * SECOND);
         fleet
@@ -180,8 +180,8 @@ impl Fleet {
         nodes
     }
 
-    pub(super) fn add_node(&mut self, entry: Entry) -> Option<u64> {
-        let is_full = entry == Entry::Joins && self.nodes().len() >= NODES_MAX;
+    pub(super) fn add_node(&mut self, entry: JoinMethod) -> Option<u64> {
+        let is_full = entry == JoinMethod::Joins && self.nodes().len() >= NODES_MAX;
         let number = Some(self.next_host).filter(|number| !is_full && *number <= HOSTS)?;
         self.next_host += 1;
         self.shared.nodes.borrow_mut().insert(number, Flags { port: PORT, entry });
@@ -193,36 +193,37 @@ impl Fleet {
     pub(super) fn join_waiting_nodes(&mut self) {
         for number in self.nodes() {
             let mut nodes = self.shared.nodes.borrow_mut();
-            let entry = std::mem::replace(&mut nodes.get_mut(&number).unwrap().entry, Entry::Joins);
-            if entry == Entry::Waits {
-                self.sim.stop(number, Kill::Process);
+            let entry =
+                std::mem::replace(&mut nodes.get_mut(&number).unwrap().entry, JoinMethod::Joins);
+            if entry == JoinMethod::Waits {
+                self.sim.stop(number, KillMode::Process);
             }
         }
     }
 
     /// Chooses a node to remove, provided that three nodes remain.
-    pub(super) fn choose_leaver(&mut self, chance: &mut Chance) -> Option<String> {
+    pub(super) fn choose_leaver(&mut self, random: &mut Random) -> Option<String> {
         let members = crate::healing::members(&self.sim);
         if members.len() <= 3 + self.pending_removals {
             return None;
         }
         self.pending_removals += 1;
-        chance.pick(&members).map(|member| member.id.clone())
+        random.pick(&members).map(|member| member.id.clone())
     }
 
     /// Sends an administrative command to a random node.
-    pub(super) fn send(&mut self, chance: &mut Chance, command: &str) {
-        self.send_words(chance, &Vec::from_iter(command.split(' ')));
+    pub(super) fn send(&mut self, random: &mut Random, command: &str) {
+        self.send_words(random, &Vec::from_iter(command.split(' ')));
     }
 
-    /// Like [`Fleet::send`], for arguments that contain spaces.
-    pub(super) fn send_words(&mut self, chance: &mut Chance, words: &[&str]) {
-        let number = *chance.pick(&self.running()).unwrap();
+    /// Like [`TestCluster::send`], for arguments that contain spaces.
+    pub(super) fn send_words(&mut self, random: &mut Random, words: &[&str]) {
+        let number = *random.pick(&self.running()).unwrap();
         self.record(&format!("{}, sent to n{number}", words.join(" ")));
         self.sim.begin_anywhere(&format!("n{number}:{OPERATOR_PORT}"), &[words]);
     }
 
-    pub(super) fn hold_down(&mut self, number: u64, how: Kill) {
+    pub(super) fn hold_down(&mut self, number: u64, how: KillMode) {
         self.note_removals();
         self.sim.stop(number, how);
         self.held_down.insert(number);
@@ -249,7 +250,7 @@ impl Fleet {
         world.forget_steps();
         let until = deadline.min(world.now() + SUPERVISE_EVERY);
         while !world.run_until_or(until, &is_noticed) && !is_noticed() {
-            if let Some((host, Ending::Panicked(message))) = world.take_ending() {
+            if let Some((host, ExitReason::Panicked(message))) = world.take_ending() {
                 panic!("{} panicked: {message}\n{:#?}", world.name(host), self.history);
             }
         }
@@ -273,10 +274,10 @@ impl Fleet {
                 continue;
             }
             // Releases the test's handle, which holds the lock on the data directory.
-            self.sim.stop(number, Kill::Process);
+            self.sim.stop(number, KillMode::Process);
             if self.removed.contains(&number) {
                 self.shared.nodes.borrow_mut().remove(&number);
-                self.sim.cluster.removed(&mut self.sim.world, host, Leaving::ForGood);
+                self.sim.cluster.removed(&mut self.sim.world, host, RemovalReason::ForGood);
             } else {
                 self.sim.start(number);
             }

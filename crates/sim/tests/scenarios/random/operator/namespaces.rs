@@ -1,8 +1,8 @@
 //! Adds namespace splits, spreading and changes of the cache list to the random operator.
 
-use quorate_sim::world::Chance;
+use quorate_sim::world::Random;
 
-use super::fleet::Fleet;
+use super::fleet::TestCluster;
 use super::{ALL_OPERATIONS, Operation, Profile, play};
 use crate::random::check_seeds;
 
@@ -31,16 +31,16 @@ const NAMESPACES: Profile = Profile {
 };
 
 /// Requests a namespace with `shards` shards for a random prefix.
-pub(super) fn split(fleet: &mut Fleet, chance: &mut Chance, shards: u16) {
-    let prefix = *chance.pick(&PREFIXES).unwrap();
-    fleet.send_words(chance, &["NAMESPACE", &shards.to_string(), prefix]);
+pub(super) fn split(fleet: &mut TestCluster, random: &mut Random, shards: u16) {
+    let prefix = *random.pick(&PREFIXES).unwrap();
+    fleet.send_words(random, &["NAMESPACE", &shards.to_string(), prefix]);
 }
 
 /// Adds or removes a cache. The fleet has no eviction policy, so all keys must remain.
-pub(super) fn change_caches(fleet: &mut Fleet, chance: &mut Chance) {
-    let prefix = *chance.pick(&PREFIXES).unwrap();
-    let change = if chance.one_in(3) { "REMOVE" } else { "ADD" };
-    fleet.send_words(chance, &["CACHE", change, prefix]);
+pub(super) fn change_caches(fleet: &mut TestCluster, random: &mut Random) {
+    let prefix = *random.pick(&PREFIXES).unwrap();
+    let change = if random.one_in(3) { "REMOVE" } else { "ADD" };
+    fleet.send_words(random, &["CACHE", change, prefix]);
 }
 
 #[test]

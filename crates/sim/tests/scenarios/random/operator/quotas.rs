@@ -5,9 +5,9 @@ use quorate_api::quota::part_of_shard;
 use quorate_api::shards::ShardId;
 use quorate_api::status::Role;
 use quorate_sim::resp::Frame;
-use quorate_sim::world::Chance;
+use quorate_sim::world::Random;
 
-use super::fleet::Fleet;
+use super::fleet::TestCluster;
 use super::{ALL_OPERATIONS, Operation, Profile, SECOND, namespaces, play};
 use crate::memory::is_oom;
 use crate::random::{Verdict, check_seeds, ensure};
@@ -32,21 +32,21 @@ const QUOTAS: Profile = Profile {
 };
 
 /// Sets or removes the quota of a random namespace, or requests the first namespace.
-pub(super) fn change(fleet: &mut Fleet, chance: &mut Chance) {
+pub(super) fn change(fleet: &mut TestCluster, random: &mut Random) {
     let layout = fleet.sim.cluster.watch().layout().unwrap_or_default();
     let prefixes = Vec::from_iter(layout.map.namespaces().prefixes().iter());
     if prefixes.is_empty() {
-        return namespaces::split(fleet, chance, 1);
+        return namespaces::split(fleet, random, 1);
     }
-    let (prefix, _) = chance.pick(&prefixes).unwrap();
+    let (prefix, _) = random.pick(&prefixes).unwrap();
     let prefix = format!("{}/{}", prefix.db(), prefix.bytes().escape_ascii());
-    let size = *chance.pick(&["1mb", "1mb", "1gb", "NONE"]).unwrap();
-    fleet.send_words(chance, &["QUOTA", size, &prefix]);
+    let size = *random.pick(&["1mb", "1mb", "1gb", "NONE"]).unwrap();
+    fleet.send_words(random, &["QUOTA", size, &prefix]);
 }
 
 /// Checks that, after a large write, a namespace rejects the next write if and only if its quota is
 /// smaller than that write. Runs without any quota are skipped.
-pub(super) fn are_enforced(fleet: &mut Fleet) -> Verdict {
+pub(super) fn are_enforced(fleet: &mut TestCluster) -> Verdict {
     let layout = fleet.sim.cluster.watch().layout().unwrap_or_default();
     if layout.quotas.is_empty() {
         return Ok(());
@@ -73,7 +73,7 @@ pub(super) fn are_enforced(fleet: &mut Fleet) -> Verdict {
 }
 
 /// A leader with the disk engine measures its compressed files, whose size is not predictable.
-fn is_led_on_disk(fleet: &Fleet, shard: ShardId) -> bool {
+fn is_led_on_disk(fleet: &TestCluster, shard: ShardId) -> bool {
     let members = fleet.sim.cluster.watch().members();
     let mut statuses =
         members.iter().filter(|(_, group, _)| *group == shard).map(|(.., node)| node.status());
