@@ -174,7 +174,7 @@ mod tests {
     }
 
     #[test]
-    fn nonsense_is_refused() {
+    fn invalid_flags_are_rejected() {
         for line in ["--runs 0", "--seconds 0", "--runs", "--requests x", "--only put", "--fast"] {
             assert!(of(line).is_err(), "{line}");
         }

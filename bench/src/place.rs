@@ -98,7 +98,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn nearest_mount_decides() {
+    fn the_longest_matching_mount_point_determines_the_file_system() {
         let mounts = "a / ext4 rw 0 0\nb /tmp tmpfs rw 0 0\nc /tmp/x overlay rw 0 0\n";
         let of = |path| filesystem_of(Path::new(path), mounts);
         assert_eq!(of("/var/tmp"), "ext4");

@@ -175,7 +175,7 @@ IDLE_TIME = limit("http-idle-time", "620", ONLY_HTTP, "", http("idle time betwee
 SILENT_ROW = "Has sent nothing, or is in the TLS handshake"
 STRANGER_TIME = limit("stranger-time", "60", [RESP, GRPC], "", row(SILENT_ROW), row("Redis"), row("etcd", "30"))
 SILENT_IN_A_CROWD = limit("silent-in-a-crowd", "5", ONLY_RESP, "", row(SILENT_ROW),
-                          elsewhere=("crates/embed/src/places.rs::a_connection_that_stays_silent_loses_its_place_when_it_is_needed",
+                          elsewhere=("crates/embed/src/places.rs::a_connection_that_sends_nothing_loses_its_permit_when_another_needs_it",
                                      "on a loaded machine, filling a node takes longer than that"))
 HANDSHAKE = limit("handshake", "64 KiB", ONLY_RESP, "", row(SILENT_ROW))
 STRANGERS = limit("strangers", "9,999", ONLY_RESP)
@@ -188,7 +188,7 @@ STRANGER_REQUEST = limit("stranger-request", "8 KiB", ETCD, "ETCD_STRANGER_BYTES
 
 ROUTED_MESSAGES = limit("routed-messages", "64 MiB", ONLY_RESP, "",
                         row("with shards: keyspace events and messages from scripts, queued for publication by the root group"),
-                        elsewhere=("crates/node/src/clients/pubsub/root_hub.rs::messages_for_which_the_way_to_the_root_has_no_space_are_counted_as_lost",
+                        elsewhere=("crates/node/src/clients/pubsub/root_hub.rs::messages_that_overflow_the_queue_to_the_root_group_are_counted_as_lost",
                                    "a client can't keep the root from taking them"))
 
 # The cluster

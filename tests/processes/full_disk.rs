@@ -188,7 +188,7 @@ fn a_leader_with_free_space_reports_that_a_majority_has_full_disks() {
 }
 
 #[test]
-fn a_leader_without_disk_space_refuses_writes_serves_reads_and_resumes_by_itself() {
+fn a_leader_without_disk_space_refuses_writes_serves_reads_and_resumes_automatically() {
     if can_mount() {
         ENGINES.iter().for_each(|flags| refuses_serves_and_resumes(flags));
     }
@@ -355,7 +355,7 @@ fn passes_to_the_leader_what_it_can_not_know(cluster: &Cluster, node: usize) {
 }
 
 #[test]
-fn a_follower_without_disk_space_stops_nobody_and_catches_up_when_there_is_some() {
+fn a_follower_without_disk_space_blocks_no_writes_and_catches_up_later() {
     if can_mount() {
         ENGINES.iter().for_each(|flags| stops_nobody_and_catches_up(flags));
     }

@@ -187,7 +187,7 @@ fn is_not_noticed(mut cluster: Cluster, clients: usize) {
 }
 
 #[test]
-fn nobody_gets_an_error_from_a_transfer() {
+fn a_leadership_transfer_causes_no_client_errors() {
     let cluster = Cluster::of(3);
     let crowd = PinnedClients::start(&cluster, 20);
     crowd.go_on(200);

@@ -75,7 +75,7 @@ fn is_told_at_a_restart(cluster: &mut Cluster) -> bool {
 }
 
 #[test]
-fn a_follower_serves_no_stranger_before_it_has_replayed_the_stored_password() {
+fn a_follower_serves_no_anonymous_client_before_it_has_replayed_the_password() {
     if !strace::is_permitted() {
         return;
     }

@@ -148,7 +148,7 @@ fn a_member_that_runs_is_not_replaced_by_a_node_of_its_name() {
 }
 
 #[test]
-fn without_a_majority_nobody_is_replaced_and_the_last_member_says_who_answers() {
+fn without_a_majority_no_member_is_replaced_and_reachable_members_are_reported() {
     let mut cluster = bootstrapped(&["--replace-lost"]);
     cluster.tell(0, &["SET", "k", "v"]);
     // The initial state contains no addresses, so a node may serve before it has connected to all

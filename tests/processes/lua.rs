@@ -31,7 +31,7 @@ fn script_kill_ends_a_script_that_reads_on_any_other_node() {
 }
 
 #[test]
-fn writes_wait_for_a_script_until_the_threshold_and_reads_go_on() {
+fn writes_wait_for_a_script_until_the_threshold_and_reads_continue() {
     let cluster = Cluster::with_flags(1, &["--busy-reply-threshold", "0"]);
     let send = |words: &[&str]| {
         let mut client = connect(cluster.addr(0)).unwrap();
@@ -131,7 +131,7 @@ fn a_pause_of_writes_holds_only_scripts_that_may_write() {
 }
 
 #[test]
-fn a_script_that_meets_a_limit_of_lua_changes_nothing() {
+fn a_script_that_exceeds_a_lua_limit_changes_nothing() {
     let cluster = Cluster::with_flags(1, &["--max-memory", "256mb"]);
     let mut client = connect(cluster.addr(0)).unwrap();
     cluster.tell(0, &["RPUSH", "jobs", "job"]);

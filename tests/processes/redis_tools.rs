@@ -82,7 +82,7 @@ fn redis_cli_runs_transactions_and_asks_for_docs_in_its_shell() {
 }
 
 #[test]
-fn redis_benchmark_meets_no_error_on_the_leader_and_on_a_follower() {
+fn redis_benchmark_gets_no_error_from_the_leader_or_a_follower() {
     if !tool::is_there(&["redis-benchmark", "--version"]) {
         return;
     }

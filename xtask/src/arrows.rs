@@ -262,7 +262,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_imports_sim() {
+    fn no_crate_may_import_the_simulator() {
         for row in CRATES {
             assert!(!row.imports.contains(&"sim"), "{}", row.name);
         }

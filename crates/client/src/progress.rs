@@ -108,7 +108,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_line_shows_what_is_known() {
+    fn a_progress_line_shows_a_percentage_only_if_the_total_is_known() {
         let line = |total| line("read", Unit::Bytes, 5 * MIB, total);
         assert_eq!(line(None), "5 MiB read");
         assert_eq!(line(Some(10 * MIB)), "[############             ]  50 %  5 of 10 MiB read");

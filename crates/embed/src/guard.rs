@@ -254,7 +254,7 @@ mod tests {
     }
 
     #[test]
-    fn a_refusal_names_what_there_is_to_give_in_the_words_of_whoever_is_refused() {
+    fn an_error_names_the_missing_setting_as_a_flag_or_a_builder_method() {
         let words = SettingNames {
             password: "the ticket",
             insecure: "open sesame",

@@ -277,7 +277,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_connection_that_stays_silent_loses_its_place_when_it_is_needed() {
+    fn a_connection_that_sends_nothing_loses_its_permit_when_another_needs_it() {
         let capacity = ConnectionLimits::new(&quorate_env::real::env(), 0);
         capacity.all.most.set(1);
         let (start, mut cx) =
@@ -292,7 +292,7 @@ mod tests {
     }
 
     #[test]
-    fn the_places_for_members_follow_the_shards_of_the_machine() {
+    fn the_limit_for_member_connections_follows_the_shards_of_the_node() {
         let capacity = ConnectionLimits::new(&quorate_env::real::env(), 0);
         for shards in [0, 3, 1] {
             capacity.make_for_shards(shards);
@@ -322,7 +322,7 @@ mod tests {
     }
 
     #[test]
-    fn in_a_crowd_the_newest_are_heard() {
+    fn too_many_over_limit_connections_evict_the_oldest() {
         let crowd = OverLimitConnections::default();
         let mut waiting: Vec<_> = (0..=CROWD_MAX).map(|_| crowd.enter()).collect();
         let closed = |one: &mut oneshot::Receiver<Infallible>| {

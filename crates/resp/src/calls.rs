@@ -369,7 +369,7 @@ mod tests {
     }
 
     #[test]
-    fn the_time_of_a_turn_is_spread_over_its_commands_and_none_is_lost() {
+    fn the_duration_of_a_batch_is_divided_among_its_commands_without_loss() {
         let (calls, mut meter) = (CommandStatsTable::default(), LatencyMeter::default());
         meter.start(at(100));
         for (id, count) in [(Id::Get, 3), (Id::Set, 1)] {

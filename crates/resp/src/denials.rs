@@ -246,7 +246,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_denied_again_soon_is_counted_in_its_row() {
+    fn a_denial_that_is_soon_repeated_is_counted_in_the_same_entry() {
         let denials = AclLog::default();
         for seconds in [1, 2, 100] {
             denials.note(denial("k".to_owned(), seconds));

@@ -51,7 +51,7 @@ mod tests {
     use crate::registry::ClientRegistry;
 
     #[test]
-    fn the_oldest_stranger_makes_space_only_at_the_connection_limit() {
+    fn the_oldest_unauthenticated_client_is_evicted_only_at_the_connection_limit() {
         let (registry, unauthenticated) =
             (ClientRegistry::default(), UnauthenticatedClients::default());
         let enter = |connections| {

@@ -250,7 +250,7 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_in_http_is_known_for_what_it_is() {
+    fn an_http_response_is_recognized_as_http() {
         let error = decode(b"HTTP/1.1 400 Bad Request\r\n").unwrap_err();
         assert!(error.to_string().contains("that port accepts HTTP only"), "{error}");
         assert_eq!(
@@ -294,7 +294,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_reply_is_refused() {
+    fn malformed_replies_are_rejected() {
         assert_eq!(decode(b"hello\r\n"), Err(ValueError::Kind(b'h')));
         assert_eq!(decode(b":x\r\n"), Err(ValueError::Line));
         assert_eq!(decode(b"$1\r\nabc"), Err(ValueError::Line));

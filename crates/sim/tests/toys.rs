@@ -24,7 +24,7 @@ fn broken(defect: Defect, seeds: u64) -> BTreeSet<&'static str> {
 }
 
 #[test]
-fn correct_toy_passes() {
+fn a_correct_toy_store_passes_the_checks() {
     for seed in 0..15 {
         let report = report(seed, Defect::None);
         assert!(report.is_good(), "seed {seed}: {:#?}", report.judgement.violations);
@@ -81,7 +81,7 @@ fn cluster_that_does_not_heal_is_found() {
 }
 
 #[test]
-fn harsh_profile_runs_and_counts_what_it_does() {
+fn the_harsh_profile_runs_and_counts_its_faults() {
     // The toy has no other node to fetch its state from, so it may lose data here: this only tests
     // the simulator.
     let setup = Setup { profile: Profile::harsh(), ..setup(Defect::None) };

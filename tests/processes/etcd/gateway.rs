@@ -86,7 +86,7 @@ fn a_leader_key_with_a_lease_is_taken_watched_renewed_and_given_up() {
 }
 
 #[test]
-fn the_gateway_refuses_bad_requests_strangers_and_other_sites() {
+fn the_gateway_refuses_invalid_unauthenticated_and_cross_site_requests() {
     let cluster = Cluster::of(1);
     let addr = cluster.addr(0);
     let deep = format!("{}{}", r#"{"success":[{"request_txn":"#.repeat(5000), "}]}".repeat(5000));

@@ -83,7 +83,7 @@ fn a_large_revision_is_fragmented_only_for_watchers_that_request_it() {
 }
 
 #[test]
-fn a_watcher_that_does_not_read_holds_up_nobody_on_its_connection_and_misses_nothing() {
+fn a_watcher_that_does_not_read_blocks_no_other_call_and_misses_no_event() {
     let cluster = Cluster::of(1);
     run(async {
         let client = connect(cluster.addr(0)).await;

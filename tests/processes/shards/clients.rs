@@ -269,7 +269,7 @@ fn cluster_clients_see_one_master_with_replicas_and_may_send_functions_to_each_n
 }
 
 #[test]
-fn clients_see_each_machine_as_the_master_of_what_it_leads_while_machines_fail() {
+fn clients_see_each_node_as_the_master_of_the_shards_it_leads_while_nodes_fail() {
     let mut cluster = three_machines(&["--cluster-mode", "--cluster-direct-routing"]);
     let spread_over = |cluster: &Cluster| {
         until("the running machines are the masters", LONG, || {

@@ -35,7 +35,7 @@ mod tests {
     }
 
     #[test]
-    fn small_binary_large_text_and_allowed_places_are_not() {
+    fn small_binaries_large_text_files_and_allowed_paths_are_not_reported() {
         assert_eq!(check(&Tree::of_bytes("docs/dot.png", &[0; 100])), []);
         assert_eq!(check(&Tree::of_bytes("Cargo.lock", &vec![b'a'; BYTES_MAX * 2])), []);
         assert_eq!(

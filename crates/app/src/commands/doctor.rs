@@ -345,7 +345,7 @@ mod tests {
     }
 
     #[test]
-    fn without_a_majority_nobody_is_told_to_replace_a_voter() {
+    fn replacing_a_voter_is_not_advised_without_a_majority() {
         let text = TEXT.replace("lag=2,alive=1", "lag=2,alive=0").replace("voter=0", "voter=1");
         let finding = voters(&Report::parse(&text).unwrap());
         assert_eq!(finding.state, State::Wrong);

@@ -630,7 +630,7 @@ mod tests {
     }
 
     #[test]
-    fn without_a_majority_nobody_is_told_to_replace_a_member() {
+    fn replacing_a_member_is_not_advised_without_a_majority() {
         let mut view = view();
         view.members[1].silent_ms = 30_000;
         view.members[1].alive = false;

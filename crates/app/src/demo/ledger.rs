@@ -216,7 +216,7 @@ mod tests {
     }
 
     #[test]
-    fn the_store_stays_small_and_what_is_deleted_is_not_lost() {
+    fn the_store_stays_small_and_deleted_keys_do_not_count_as_lost() {
         let (mut write_tracker, mut store) = (WriteTracker::new(5000), BTreeSet::from([17]));
         for round in 1..=10 * KEPT {
             store.insert(write(&mut write_tracker, Outcome::Acknowledged));

@@ -82,7 +82,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_home_directory_has_three_names() {
+    fn a_leading_tilde_or_home_variable_expands_to_the_home_directory() {
         for (text, path) in [
             ("~", "/home/a"),
             ("~/q", "/home/a/q"),

@@ -160,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_is_named_if_the_node_keeps_up_or_many_users_share_the_load() {
+    fn no_user_is_blamed_if_the_node_keeps_up_or_many_users_share_the_load() {
         assert!(found(&[]).is_empty());
         assert!(found(&[user("shop", 500, 100, 30)]).is_empty());
         assert!(found(&["a", "b", "c", "d", "e"].map(|it| user(it, 20, 4000, 12))).is_empty());
@@ -180,7 +180,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_is_blamed_for_a_stalled_disk() {
+    fn no_user_is_blamed_for_a_stalled_disk() {
         assert!(found(&[user("shop", 1, 5000, 0)]).is_empty());
         let busy = report(&[user("shop", 20, 3000, 0)]);
         let follower = Report { disk_slow: "stalled".to_owned(), ..busy.clone() };

@@ -165,7 +165,7 @@ mod tests {
     }
 
     #[test]
-    fn a_member_in_doubt_votes_only_for_logs_that_reach_the_doubtful_entry() {
+    fn a_member_that_may_have_lost_an_entry_votes_only_for_logs_that_reach_it() {
         let guard = guard(Some(PossiblyLostEntry { index: Index(10), term: Term(3) }));
         assert!(!guard.lets_in(&request(3, 9), StateRole::Follower, LATER));
         assert!(guard.lets_in(&request(3, 10), StateRole::Follower, LATER));
@@ -174,7 +174,7 @@ mod tests {
     }
 
     #[test]
-    fn the_doubt_ends_when_all_other_voters_lack_the_entry_and_not_before() {
+    fn a_possibly_lost_entry_is_dismissed_only_when_no_other_voter_has_it() {
         let mut guard = guard(Some(PossiblyLostEntry { index: Index(10), term: Term(3) }));
         let others = [NodeId(2), NodeId(3)];
         let own = (Term(3), Index(9));
@@ -188,7 +188,7 @@ mod tests {
     }
 
     #[test]
-    fn when_all_other_voters_have_reported_the_longest_log_is_voted_for_also_in_doubt() {
+    fn after_all_voters_report_the_longest_log_gets_the_vote_despite_a_possible_loss() {
         let mut guard = guard(Some(PossiblyLostEntry { index: Index(10), term: Term(4) }));
         guard.may_lead = true;
         let (own, others) = ((Term(3), Index(9)), [NodeId(2), NodeId(3)]);
@@ -216,7 +216,7 @@ mod tests {
     /// many as missing, so the leader's log seemed to end before the lost entries, although it had
     /// them all.
     #[test]
-    fn a_log_that_ends_between_ours_and_the_doubtful_entry_does_not_end_the_doubt() {
+    fn a_log_that_ends_between_ours_and_the_possibly_lost_entry_does_not_dismiss_it() {
         let mut guard = guard(Some(PossiblyLostEntry { index: Index(11), term: Term(3) }));
         guard.report(NodeId(2), (Term(3), Index(10)));
         assert!(!guard.settle((Term(3), Index(9)), Some(&[NodeId(2)])));
@@ -226,7 +226,7 @@ mod tests {
     }
 
     #[test]
-    fn a_follower_ignores_answers_that_it_never_asked_for() {
+    fn a_follower_ignores_unsolicited_responses() {
         let mut late = Message::default();
         late.set_msg_type(MessageType::MsgAppendResponse);
         assert!(!guard(None).lets_in(&late, StateRole::Follower, LATER));

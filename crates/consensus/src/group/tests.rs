@@ -215,7 +215,7 @@ fn an_applied_membership_change_is_still_committed_after_a_crash_of_an_idle_memb
 }
 
 #[test]
-fn who_offers_a_snapshot_hears_whether_it_will_be_installed() {
+fn offering_a_snapshot_reports_whether_it_will_be_installed() {
     let mark = |index: u64, term: u64| SnapshotMetadata {
         index: Index(index),
         term: Term(term),
@@ -324,7 +324,7 @@ fn only_appends_to_the_follower_that_answered_last_may_wait() {
 }
 
 #[test]
-fn a_leader_that_was_just_elected_takes_nobody_for_silent() {
+fn a_newly_elected_leader_considers_no_member_unreachable() {
     let mut group = elected();
     assert!(group.leads_newly());
     assert!(!group.progress().iter().any(|progress| progress.node == NodeId(3) && progress.active));

@@ -69,7 +69,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn p99_forgets_what_is_long_past() {
+    fn p99_ignores_old_samples() {
         let mut latency = RecentLatencies::default();
         assert_eq!(latency.p99(), Duration::ZERO);
         latency.note(Duration::from_secs(9));

@@ -201,7 +201,7 @@ mod tests {
     }
 
     #[test]
-    fn pieces_of_a_snapshot_count_until_they_are_settled_and_keep_nobody_else_waiting() {
+    fn snapshot_pieces_count_until_they_are_processed_and_block_no_other_traffic() {
         let inbox = Inbox::default();
         let mut cx = Context::from_waker(Waker::noop());
         let mut is_open = |traffic_kind| inbox.poll_space(traffic_kind, &mut cx).is_ready();

@@ -288,7 +288,7 @@ fn with_passwords(digests: &[&str]) -> Secret {
 }
 
 #[test]
-fn without_a_secret_two_strangers_connect_only_if_they_share_a_password() {
+fn without_a_secret_two_unknown_nodes_connect_only_if_they_share_a_password() {
     let join = |dialler, acceptor| {
         let hello = Hello::to_anyone(NodeInfo::default(), ConnectionPurpose::Join);
         meet_with(hello, dialler, acceptor, None).map(drop).map_err(|error| error.to_string())

@@ -54,7 +54,7 @@ fn a_restart_keeps_no_more_in_memory_than_it_may() {
 }
 
 #[test]
-fn what_is_known_to_be_committed_is_not_loaded_at_all() {
+fn entries_known_to_be_committed_are_not_loaded() {
     let mut tail = tail(0);
     tail.load(Index(LAST)).unwrap();
     assert_eq!((tail.bytes, tail.last()), (0, LAST));

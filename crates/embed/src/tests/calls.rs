@@ -6,7 +6,7 @@ use super::{alone, run};
 use crate::{Consistency, Expected, Put, Reply, Swap, Transaction};
 
 #[test]
-fn what_is_set_is_there_until_it_is_deleted() {
+fn a_key_is_readable_until_it_is_deleted() {
     run(async {
         let node = alone().await;
         let store = node.store();
@@ -101,7 +101,7 @@ fn a_key_goes_away_when_its_time_has_come() {
 }
 
 #[test]
-fn numbers_are_counted() {
+fn increment_adds_positive_negative_and_zero_amounts() {
     run(async {
         let node = alone().await;
         let store = node.store();

@@ -69,7 +69,7 @@ fn calls_on_an_ended_node_say_that_it_has_stopped() {
 }
 
 #[test]
-fn without_a_majority_nothing_is_applied_and_only_stale_reads_go_on() {
+fn without_a_majority_nothing_is_applied_and_only_stale_reads_succeed() {
     run(async {
         // No retry starts within `patience` (the wait for a leader) of the deadline. With 3 s, even
         // a starved node rejects the last attempt before the deadline makes its outcome unknown.
@@ -173,7 +173,7 @@ fn what_the_binary_refuses_to_run_is_refused_here_too() {
 }
 
 #[test]
-fn what_is_configured_stands_whatever_else_is_said() {
+fn configure_overrides_all_other_builder_methods() {
     let builder = Builder::new("n1").in_memory().configure(|config| {
         config.node.entrance = crate::JoinMode::Expect(3);
         config.node.snapshot_log_bytes = 1 << 40;

@@ -83,7 +83,7 @@ fn a_node_with_a_port_speaks_to_redis_clients_and_to_handles() {
 }
 
 #[test]
-fn a_reader_of_events_is_answered_before_anything_happens_and_told_what_happens_first() {
+fn an_event_reader_gets_a_reply_before_any_event_and_then_the_first_event() {
     let n1 =
         Builder::new("n1").in_memory().listen("127.0.0.1:0").bootstrap().start_blocking().unwrap();
     let addr = n1.as_async().addrs()[0].clone();
@@ -180,7 +180,7 @@ fn an_eighth_node_joins_without_a_vote() {
 }
 
 #[test]
-fn a_member_leaves_for_good() {
+fn a_member_leaves_the_cluster_permanently() {
     run(async {
         let network = Network::new();
         let builder = |name: &str| stable_leader(Builder::new(name).in_memory()).network(&network);

@@ -80,7 +80,7 @@ fn a_learner_that_is_there_takes_a_voters_place() {
 }
 
 #[test]
-fn an_empty_node_takes_the_place_of_the_member_of_its_name_when_told_or_by_itself() {
+fn an_empty_node_replaces_the_member_of_its_name_on_request_or_automatically() {
     run(async {
         let network = Network::new();
         let n1 = first_node(&network).await;
@@ -140,7 +140,7 @@ fn a_call_about_members_ends_with_its_timeout() {
 }
 
 #[test]
-fn a_node_that_is_refused_for_good_ends_at_once_and_says_why() {
+fn a_permanently_rejected_node_stops_immediately_and_reports_why() {
     run(async {
         let network = Network::new();
         let n1 = first_node(&network).await;

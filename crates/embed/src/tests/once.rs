@@ -75,7 +75,7 @@ fn leaders_come_and_go_and_no_increment_is_lost_or_repeated() {
 }
 
 #[test]
-fn without_names_what_is_in_doubt_is_said_to_be() {
+fn without_idempotency_keys_unknown_outcomes_are_reported_as_unknown() {
     let (done, doubt, found) = storm(false);
     assert!((done..=done + doubt).contains(&found), "{done} done, {doubt} in doubt: {found}");
 }

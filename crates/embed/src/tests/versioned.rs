@@ -87,7 +87,7 @@ fn a_lease_outlives_one_that_is_not_renewed_and_ends_when_it_is_dropped() {
 }
 
 #[test]
-fn a_holder_without_a_majority_is_told_before_another_gets_the_lock() {
+fn a_lock_holder_without_a_majority_is_notified_before_another_gets_the_lock() {
     run(async {
         let cluster = Cluster::start(3).await.unwrap();
         let keys = |name| cluster.store(name).timeout(LONG).versioned();

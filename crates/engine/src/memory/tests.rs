@@ -345,7 +345,7 @@ fn a_large_value_counts_as_many_steps() {
 }
 
 #[test]
-fn a_copy_is_written_over_a_value_of_its_length_unless_somebody_holds_that() {
+fn a_value_of_the_same_length_is_overwritten_in_place_unless_it_is_shared() {
     let mut engine = MemoryEngine::new();
     engine.put_copy(b"key", b"first").unwrap();
     engine.write(1).unwrap();

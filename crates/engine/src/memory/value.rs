@@ -177,7 +177,7 @@ mod tests {
     }
 
     #[test]
-    fn only_small_values_of_the_same_length_that_nobody_holds_are_written_over() {
+    fn only_small_unshared_values_of_the_same_length_are_overwritten_in_place() {
         let mut value = Value::copy_of(b"one");
         assert!(!value.overwrite(b"four"), "another length");
         let held = value.clone();

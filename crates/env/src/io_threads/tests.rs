@@ -25,7 +25,7 @@ fn with_connection<F: Future<Output = ()>>(test: impl FnOnce(Env, IoThreads, Pai
 }
 
 #[test]
-fn far_more_than_the_queues_hold_arrives_in_order_both_ways_and_then_the_end() {
+fn data_larger_than_the_queues_arrives_in_order_in_both_directions_before_eof() {
     with_connection(|env, threads, (server, client)| async move {
         let sent: Vec<u8> = (0..2_000_000_u32).flat_map(u32::to_le_bytes).collect();
         let ((mut reading, mut writing), copy) = (tokio::io::split(client), sent.clone());

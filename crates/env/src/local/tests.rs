@@ -53,7 +53,7 @@ fn a_directory_moves_with_everything_below_it() {
 }
 
 #[test]
-fn a_connection_carries_bytes_both_ways_and_its_end() {
+fn a_connection_carries_bytes_in_both_directions_and_reports_eof() {
     run(async {
         let network = Network::new();
         let (n1, n2) = (network.host("n1"), network.host("n2"));

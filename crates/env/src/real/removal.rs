@@ -91,7 +91,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_that_nobody_holds_is_truncated_and_a_late_opener_is_told_that_it_is_gone() {
+    fn a_removed_file_that_is_not_open_is_truncated_and_a_late_open_fails() {
         let (_dir, path) = large_file();
         let late = File::open(&path).unwrap();
         remove_gently(&path).unwrap();

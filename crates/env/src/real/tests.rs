@@ -103,7 +103,7 @@ fn random_numbers_differ_from_each_other_and_from_run_to_run() {
 }
 
 #[test]
-fn a_connection_carries_bytes_both_ways_and_its_end() {
+fn a_connection_carries_bytes_in_both_directions_and_reports_eof() {
     run(async {
         let env = env();
         let mut listener = env.net.listen("127.0.0.1:0").unwrap();
@@ -219,7 +219,7 @@ fn a_task_runs_beside_its_spawner() {
 }
 
 #[test]
-fn a_lane_runs_its_jobs_in_order_and_all_before_it_ends() {
+fn a_worker_thread_runs_all_its_jobs_in_order_before_it_ends() {
     let lane = env().tasks.lane("test lane");
     let (log, logged) = mpsc::channel();
     let start = Arc::new(Barrier::new(2));
@@ -238,7 +238,7 @@ fn a_lane_runs_its_jobs_in_order_and_all_before_it_ends() {
 }
 
 #[test]
-fn a_lane_dropped_by_its_own_job_does_not_wait_for_itself() {
+fn a_worker_thread_dropped_by_its_own_job_does_not_wait_for_itself() {
     let lane = env().tasks.lane("test lane");
     let (own, owned) = mpsc::channel();
     let (log, logged) = mpsc::channel();
@@ -255,7 +255,7 @@ fn a_lane_dropped_by_its_own_job_does_not_wait_for_itself() {
 
 #[test]
 #[should_panic(expected = "the lane has ended")]
-fn submitting_to_a_lane_panics_after_a_job_has_panicked() {
+fn submitting_to_a_worker_thread_panics_after_a_job_has_panicked() {
     let lane = env().tasks.lane("test lane");
     let (log, logged) = mpsc::channel::<()>();
     lane.submit(Box::new(move || {

@@ -153,7 +153,7 @@ fn locked() -> Fixture {
 }
 
 #[test]
-fn a_password_is_asked_for_everywhere_but_at_health_checks() {
+fn a_password_is_required_everywhere_except_for_health_checks() {
     let mut world = locked();
     for line in ["GET /", "GET /key/a", "GET /metrics", "GET /nowhere", "PUT /v1/kv/a"] {
         let answer = world.get(line);

@@ -133,7 +133,7 @@ fn a_user_may_do_over_http_what_it_may_do_as_a_redis_client() {
 }
 
 #[test]
-fn a_password_alone_finds_its_user_and_a_wrong_one_finds_nobody() {
+fn a_password_alone_identifies_its_user_and_a_wrong_one_is_rejected() {
     let mut world = world("+get ~*");
     assert_eq!(world.send("GET /v1/kv/app:1", &["Authorization: Bearer pw"], b"").status, 200);
     // ann:px, default:pw, nobody:pw

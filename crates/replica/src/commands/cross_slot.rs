@@ -142,7 +142,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_frequent_request_is_seldom_judged_and_a_rare_one_is_found_among_good_ones() {
+    fn a_frequent_request_is_seldom_checked_and_a_rare_cross_slot_one_is_found() {
         let (found, judged) = (CrossSlotStats::default(), Cell::new(0));
         for _ in 0..100_000 {
             found.judge(CommandId::Mset, || judged.replace(judged.get() + 1) < u32::MAX);

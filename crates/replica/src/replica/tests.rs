@@ -24,7 +24,7 @@ use crate::context::session::{CommandKind, ReadSizeClass, StartDecision};
 use crate::replica::follow::BlockingStreamRead;
 
 #[test]
-fn what_has_happened_to_keys_is_not_told_again_after_a_restart() {
+fn key_events_are_not_repeated_after_a_restart() {
     let mut world = ReplicaFixture::new();
     world.pass_ms(1500);
     for line in ["KEY.EVENTS KEA", "SET before 1"] {
@@ -43,7 +43,7 @@ fn what_has_happened_to_keys_is_not_told_again_after_a_restart() {
 }
 
 #[test]
-fn a_long_write_is_taken_in_and_proposed_in_different_turns() {
+fn a_long_write_is_accepted_and_proposed_in_different_loop_iterations() {
     let mut world = ReplicaFixture::new();
     world.pass_ms(1500);
     let cx = &mut Context::from_waker(Waker::noop());
@@ -235,7 +235,7 @@ fn a_request_that_default_repeats_is_the_same_when_it_has_a_record() {
 }
 
 #[test]
-fn a_read_that_waits_is_not_repeated_under_rights_that_came_later() {
+fn a_blocked_read_is_not_repeated_under_newer_permissions() {
     let mut world = ReplicaFixture::new();
     world.pass_ms(1500);
     let shared_session = world.replica.open_session();

@@ -124,7 +124,7 @@ fn a_command_that_is_too_large_is_refused_and_the_next_one_understood() {
 }
 
 #[test]
-fn what_nobody_would_take_is_no_request() {
+fn a_request_beyond_the_discard_limit_is_a_protocol_error() {
     let text = format!("*2\r\n${}\r\n", REFUSED_BYTES_MAX + 1);
     assert_eq!(decode(text.as_bytes()).1, Some(ProtocolError::BulkLength));
     let mut decoder = Decoder::new();
@@ -141,7 +141,7 @@ fn what_nobody_would_take_is_no_request() {
 }
 
 #[test]
-fn a_stranger_may_send_only_a_handshake() {
+fn an_unauthenticated_client_may_send_only_a_handshake() {
     let mut decoder = Decoder::new();
     let mut spans = Vec::new();
     let mut decode = |input: &[u8]| decoder.decode(input, &mut spans, AuthStatus::Stranger);

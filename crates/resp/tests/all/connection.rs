@@ -192,7 +192,7 @@ fn a_large_value_arrives_and_leaves_again() {
 }
 
 #[test]
-fn a_large_value_costs_few_turns() {
+fn a_large_value_needs_few_polls() {
     let (mut world, link) = world();
     let input = encode(&[b"SET", b"k", &vec![b'x'; 8 << 20]]);
     let before = world.turns;
@@ -202,7 +202,7 @@ fn a_large_value_costs_few_turns() {
 }
 
 #[test]
-fn a_promised_value_reserves_no_more_than_twice_what_was_sent() {
+fn an_announced_value_reserves_at_most_twice_the_received_bytes() {
     let (mut world, link) = world();
     let header = format!("*3\r\n$3\r\nSET\r\n$1\r\nk\r\n${VALUE_BYTES_MAX}\r\n");
     assert!(world.send(link, header.as_bytes()).is_empty());
@@ -345,7 +345,7 @@ fn a_connection_with_too_little_unread_to_be_closed_does_not_count() {
 }
 
 #[test]
-fn a_command_that_is_too_large_is_refused_and_the_connection_goes_on() {
+fn a_command_that_is_too_large_is_refused_and_the_connection_stays_open() {
     let (mut world, link) = world();
     let large = vec![b'x'; VALUE_BYTES_MAX + 1];
     let set = encode(&[b"SET", b"k", &large]);
@@ -418,7 +418,7 @@ fn answers_that_come_one_by_one_wake_the_connection_each_time() {
 }
 
 #[test]
-fn script_kill_is_answered_behind_what_was_asked_before() {
+fn script_kill_replies_after_earlier_commands() {
     let (mut world, link) = world();
     world.fake.hold();
     assert!(world.send(link, b"INCR k\r\nSCRIPT KILL\r\nPING\r\n").is_empty());
@@ -434,7 +434,7 @@ fn an_idle_connection_holds_no_buffers() {
 }
 
 #[test]
-fn a_read_whose_reply_is_too_large_says_so_and_nothing_about_doubt() {
+fn a_read_whose_reply_is_too_large_reports_that_and_no_unknown_outcome() {
     let (mut world, get) = world_with_a_big_value(UNREAD_BYTES_MAX / BIG + 1);
     let link = world.connect();
     let received = world.send(link, &get);
@@ -513,7 +513,7 @@ fn payloads_that_may_unpack_to_much_are_left_to_the_worker_also_in_a_transaction
 }
 
 #[test]
-fn many_channels_are_subscribed_in_several_turns_and_all_or_none() {
+fn many_channels_are_subscribed_in_several_polls_and_all_or_none() {
     let mut world = TestHarness::new(Options::default());
     let (link, publisher) = (world.connect_with(1 << 20), world.connect());
     let names: Vec<String> = (1..=3000).map(|n| format!("{n:04}")).collect();
@@ -576,7 +576,7 @@ fn pipelining_publishers_build_no_backlog_for_a_subscriber_whose_socket_has_spac
 }
 
 #[test]
-fn answers_that_the_channels_give_later_keep_their_places() {
+fn deferred_pubsub_replies_keep_their_order() {
     let commands: &[u8] =
         b"PUBLISH a 1\r\nPING\r\nPUBLISH b 2\r\nGET k\r\nPUBLISH a 3\r\nPUBSUB NUMSUB a\r\n\
         MULTI\r\nPUBLISH a 4\r\nPING\r\nPUBSUB CHANNELS\r\nEXEC\r\nPING\r\n\

@@ -93,7 +93,7 @@ fn a_script_that_loops_at_the_stack_limit_is_ended() {
 /// Each script takes many milliseconds, but has so few instructions that counting only those would
 /// rarely ask the host.
 #[test]
-fn the_host_is_asked_in_proportion_to_the_work() {
+fn the_host_is_polled_in_proportion_to_the_work_of_a_script() {
     let text = "local s = string.rep('x', 1e5)";
     let list = "local t = {s:byte(1, 7000)}";
     let keys: String = (0..30).map(|power| format!("[{}] = 0, ", 1 << power)).collect();

@@ -107,7 +107,7 @@ fn broken(lines: &[&str], properties: &[&str]) {
 }
 
 #[test]
-fn sequential_history_is_good() {
+fn a_sequential_history_passes_the_checks() {
     broken(
         &[
             "0 1 2 GET x -> nil",

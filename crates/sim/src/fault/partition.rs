@@ -88,14 +88,14 @@ mod tests {
     }
 
     #[test]
-    fn deafness_is_one_way() {
+    fn a_deaf_host_has_its_links_cut_in_one_direction() {
         let cut = shape(FaultKind::Deafen);
         assert_eq!(cut.len(), 4);
         assert!(cut.iter().all(|(from, to)| !cut.contains(&(*to, *from))));
     }
 
     #[test]
-    fn isolation_is_both_ways() {
+    fn an_isolated_host_has_its_links_cut_in_both_directions() {
         assert_eq!(shape(FaultKind::Isolate).len(), 8);
     }
 }

@@ -66,7 +66,7 @@ fn another_seed_gives_another_order() {
 }
 
 #[test]
-fn jobs_of_a_lane_run_in_order() {
+fn jobs_of_a_worker_thread_run_in_order() {
     let (mut world, host) = world(3);
     let done = Arc::new(std::sync::Mutex::new(Vec::new()));
     let seen = Arc::clone(&done);

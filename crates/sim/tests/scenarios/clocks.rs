@@ -13,7 +13,7 @@ const TWO_HOURS_MS: i64 = 7_200_000;
 /// Two of three nodes run, one of them with a wrong clock. Only the third node can show which clock
 /// is wrong.
 #[test]
-fn nobody_leads_before_a_majority_of_wall_clocks_agrees() {
+fn no_leader_is_elected_before_a_majority_of_wall_clocks_agrees() {
     for seed in 0..4 {
         let mut sim = Sim::new(seed, 3);
         assert_eq!(sim.ask(2, &["SET", "k", "v", "EX", "3600"]).0, ok());

@@ -435,7 +435,7 @@ fn a_split_by_slots_is_refused_if_it_would_evict_unlisted_keys() {
 }
 
 #[test]
-fn while_the_machines_have_room_a_shard_that_stays_large_neither_evicts_nor_refuses_writes() {
+fn while_nodes_have_free_memory_a_large_shard_neither_evicts_nor_refuses_writes() {
     for policy in ["volatile-lru", "allkeys-lru"] {
         let sim = &mut more_than_half_full(0);
         (1..=3).for_each(|number| {
@@ -500,7 +500,7 @@ fn splits_are_refused_during_an_import() {
 }
 
 #[test]
-fn a_shard_without_room_for_a_copy_is_halved_by_size_onto_new_machines() {
+fn a_shard_without_memory_for_a_copy_is_split_by_size_onto_new_nodes() {
     let sim = &mut more_than_half_full(1);
     is_refused(
         sim,

@@ -84,7 +84,7 @@ fn with_a_spare(settings: &str, adjust: impl Fn(&NodeSpec, &mut Config) + 'stati
 }
 
 #[test]
-fn a_silent_voter_becomes_a_spare_that_votes_again_when_it_is_needed_or_is_forgotten() {
+fn an_unreachable_voter_becomes_a_spare_that_is_later_promoted_or_removed() {
     let mut sim = with_a_spare(" forget-after 20s", |_, _| ());
     sim.stop(2, KillMode::Power);
     until_roles(&mut sim, "n1 n3 n4", "n2");

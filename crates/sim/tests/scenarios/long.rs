@@ -379,7 +379,7 @@ fn a_read_of_all_keys_sees_one_consistent_state_and_blocks_no_other_command() {
 }
 
 #[test]
-fn a_read_of_a_large_collection_between_writes_holds_nobody_up() {
+fn a_read_of_a_large_collection_between_writes_delays_no_other_client() {
     let (mut sim, leader, follower) = sim();
     for first in (0..5000).step_by(1000) {
         let fields = (first..first + 1000).flat_map(|n| [format!("f{n}"), "v".to_owned()]);

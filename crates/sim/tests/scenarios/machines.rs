@@ -110,7 +110,7 @@ fn write_most(sim: &mut Sim, tag: &str) -> Vec<String> {
 }
 
 #[test]
-fn keys_that_have_got_a_ttl_later_make_room_for_another_shard() {
+fn keys_that_got_a_ttl_later_are_evicted_to_free_memory_for_another_shard() {
     let mut sim = with_limits([1, 1, 1]);
     assert_eq!(sim.ask(1, &["CONFIG", "SET", "maxmemory-policy", "volatile-lru"]).0, ok());
     let keys = write_most(&mut sim, TAGS[0]);

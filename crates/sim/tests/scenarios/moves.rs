@@ -376,7 +376,7 @@ fn a_membership_request_waits_for_a_change_in_progress() {
 }
 
 #[test]
-fn a_machine_is_not_removed_or_demoted_if_the_others_have_no_room() {
+fn a_node_is_not_removed_or_demoted_if_the_others_have_no_capacity() {
     let mut sim = placed(1, &[4], |_, _| ());
     sim.world.disk(sim.host(4)).fill(16 << 20);
     watch_for(&mut sim, 3);

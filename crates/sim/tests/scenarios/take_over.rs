@@ -174,7 +174,7 @@ fn assert_serves_soon(sim: &mut Sim, number: u64) {
 }
 
 #[test]
-fn a_plain_recovery_stops_nobody_and_neither_does_a_take_over_with_another_secret() {
+fn neither_a_plain_recovery_nor_a_take_over_with_another_secret_stops_old_nodes() {
     for takes_over in [false, true] {
         let mut sim = regions(1, [3, 1], move |spec, config| {
             if takes_over && spec.restarts > 0 {

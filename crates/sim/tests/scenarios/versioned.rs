@@ -232,7 +232,7 @@ fn a_learner_that_is_cut_off_says_no_leader_and_starts_no_watch_from_now() {
 }
 
 #[test]
-fn a_quiet_watcher_hears_of_progress_every_five_seconds() {
+fn an_idle_watcher_gets_a_progress_notification_every_five_seconds() {
     let mut sim = cluster(1, EngineKind::Memory, |_| ());
     let mut consumer = Consumer::under(&sim, 1, AclVersion::TRUSTED);
     let quiet = WatchRequest { progress_notify: true, ..WatchRequest::new(KeyRange::key("q")) };

@@ -121,7 +121,7 @@ fn a_server_is_trusted_for_its_ca_its_time_and_its_name() {
 }
 
 #[test]
-fn the_certificate_with_the_name_that_was_asked_for_is_shown() {
+fn the_server_presents_the_certificate_for_the_requested_host_name() {
     run(async {
         let (env, network) = (env(), Network::new());
         let (acceptor, _) = Acceptor::new(&env, files(&["server", "other"])).unwrap();

@@ -103,7 +103,7 @@ fn the_backup_from_before_the_first_split_leads_to_every_later_moment() {
 }
 
 #[test]
-fn backups_that_meet_splits_have_each_key_once() {
+fn backups_taken_during_splits_contain_each_key_once() {
     let cluster = Cluster::of(1);
     let (file, addr) = (cluster.dir().join("now.qbk").display().to_string(), cluster.addr(0));
     set_all(&cluster, 0, "v");

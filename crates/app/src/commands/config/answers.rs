@@ -207,7 +207,7 @@ mod tests {
     }
 
     #[test]
-    fn members_that_agree_share_a_row_and_a_silent_one_is_named() {
+    fn members_that_agree_share_a_row_and_an_unreachable_one_is_listed() {
         let (usual, silent) =
             (having("max-memory", "2gb", None), QueryFailure::Silent("down".to_owned()));
         let raised = having("max-memory", "4gb", Some("2gb"));

@@ -27,7 +27,7 @@ fn an_empty_log_starts_at_index_one() {
 }
 
 #[test]
-fn what_was_written_is_there_after_a_restart() {
+fn written_batches_survive_a_restart() {
     let fixture = Fixture::new();
     let (mut log, _) = fixture.open().unwrap();
     write(&mut log, entries(1, 8, 1));

@@ -139,7 +139,7 @@ fn a_flipped_bit_in_the_last_durable_record_is_damage_and_not_a_tear() {
 }
 
 #[test]
-fn a_write_of_which_a_block_is_missing_is_cut_in_doubt_until_a_leader_passes() {
+fn a_write_with_a_missing_block_is_truncated_and_recorded_as_possibly_lost() {
     let fixture = Fixture::new();
     let (mut log, _) = fixture.open().unwrap();
     write(&mut log, entries(1, 2, 3));
@@ -171,7 +171,7 @@ fn a_write_of_which_a_block_is_missing_is_cut_in_doubt_until_a_leader_passes() {
 }
 
 #[test]
-fn a_doubt_that_was_settled_stays_settled() {
+fn a_resolved_possible_entry_loss_stays_resolved() {
     let fixture = Fixture::new();
     let (mut log, _) = fixture.open().unwrap();
     let mut batch = LogBatch { group: GROUP, sync: true, ..LogBatch::default() };

@@ -31,7 +31,7 @@ fn full_world() -> (Fixture, Log, u64) {
 }
 
 #[test]
-fn a_full_disk_is_told_before_anything_is_proposed() {
+fn a_full_disk_is_reported_before_anything_is_proposed() {
     let (fixture, mut log, last) = full_world();
     assert!(log.stats().disk_full);
     assert!(!log.has_space(0), "no smaller entry either");
@@ -79,7 +79,7 @@ fn a_purge_makes_space_on_a_full_disk() {
 }
 
 #[test]
-fn what_was_granted_together_fits_together() {
+fn all_entries_for_which_space_was_granted_fit_on_a_full_disk() {
     let fixture = Fixture::new();
     let (mut log, _) = fixture.open().unwrap();
     // Polling the log lets the file worker create the spare segment.

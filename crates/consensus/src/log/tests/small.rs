@@ -39,7 +39,7 @@ fn fill(log: &mut Log) -> u64 {
 }
 
 #[test]
-fn a_log_that_is_to_stay_small_waits_to_be_cut_and_goes_on_right_behind_that() {
+fn a_log_at_its_size_limit_accepts_entries_again_after_a_purge() {
     let fixture = fixture();
     let (mut log, _) = fixture.open().unwrap();
     log.keep_within(60_000);
@@ -141,7 +141,7 @@ fn run(fixture: &Fixture, oracle: &mut Oracle) {
 }
 
 #[test]
-fn power_lost_while_a_spare_gives_way_to_a_larger_one_loses_nothing() {
+fn power_loss_while_a_spare_segment_is_replaced_by_a_larger_one_loses_nothing() {
     let whole = fixture();
     run(&whole, &mut Oracle::default());
     let operations = whole.disk.operations();

@@ -104,7 +104,7 @@ impl TornWriteFixture {
 /// truncates the log. It must then mark every entry that may have been acknowledged as possibly
 /// lost, even if the entry's header is missing.
 #[test]
-fn a_doubt_reaches_all_that_one_missing_sector_has_taken() {
+fn a_possible_entry_loss_covers_all_entries_of_a_missing_sector() {
     let mut doubts = 0;
     for first in [0, 40, 380, 388, 512, 700, 1_500] {
         for written in

@@ -125,7 +125,7 @@ fn from_pieces(
 }
 
 #[test]
-fn pieces_of_any_size_give_what_was_written() {
+fn a_snapshot_round_trips_in_pieces_of_any_size() {
     let mark = SnapshotMetadata { index: Index(7), ..SnapshotMetadata::default() };
     for len in [0, 1, CHUNK_BYTES - 1, CHUNK_BYTES, 3 * CHUNK_BYTES + 5] {
         let content: Vec<u8> = (0..251).cycle().take(len).collect();

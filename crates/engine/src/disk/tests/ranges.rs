@@ -69,7 +69,7 @@ fn a_range_is_loaded_after_as_many_misses_as_its_size_is_worth_unless_it_is_too_
 }
 
 #[test]
-fn ranges_that_nobody_reads_drive_out_none_that_is_in_use_and_stay_within_the_cache() {
+fn unread_ranges_evict_no_range_in_use_and_stay_within_the_cache_limit() {
     let dir = tempfile::tempdir().unwrap();
     let mut engine = restarted(dir.path(), &[1]);
     add(&mut *engine, 2, 0..100);

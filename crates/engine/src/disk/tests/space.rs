@@ -14,7 +14,7 @@ fn without_space_for(dir: &Path, kind: WorkKind) -> DiskEngine {
 }
 
 #[test]
-fn a_compaction_that_found_no_space_is_tried_again_and_flushes_go_on_behind_it() {
+fn a_compaction_that_found_no_space_is_retried_and_flushes_continue() {
     let dir = tempfile::tempdir().unwrap();
     let mut engine = without_space_for(dir.path(), WorkKind::Compact);
     while engine.background().unwrap().has_space() {

@@ -8,7 +8,7 @@ use super::*;
 /// fjall-rs/fjall#288, #257: with flushes ahead of compaction, the number of sorted runs is
 /// bounded, and writers that wait for space get it.
 #[test]
-fn flushes_wait_for_compaction_and_compaction_for_nobody() {
+fn flushes_wait_for_compaction_but_compaction_never_waits() {
     let dir = tempfile::tempdir().unwrap();
     let mut engine = fresh(dir.path(), DiskOptions { flush_bytes: 1024, ..SMALL });
     let mut compactions = Vec::new();

@@ -121,7 +121,7 @@ mod tests {
     use crate::clients::pubsub::tests::message;
 
     #[test]
-    fn messages_for_which_the_way_to_the_root_has_no_space_are_counted_as_lost() {
+    fn messages_that_overflow_the_queue_to_the_root_group_are_counted_as_lost() {
         let hub = RootHub::default();
         let payload = bytes::Bytes::from(vec![0; MESSAGE_BYTES_MAX / 4 - 1024]);
         (0..5).for_each(|_| hub.enqueue(message("c", payload.clone())));

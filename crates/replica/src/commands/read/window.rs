@@ -53,7 +53,7 @@ mod tests {
     }
 
     #[test]
-    fn a_few_slow_rounds_change_nothing_and_a_longer_way_is_learned() {
+    fn a_few_slow_rounds_change_nothing_and_a_longer_round_trip_is_learned() {
         let mut window = ReadRoundLimiter::default();
         window.note(Duration::from_micros(100));
         (0..10).for_each(|_| window.note(Duration::from_millis(20)));

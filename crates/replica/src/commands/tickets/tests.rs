@@ -94,7 +94,7 @@ fn what_one_leaves_is_for_the_next() {
 }
 
 #[test]
-fn only_the_type_that_is_waited_for_counts_and_what_is_moved_comes_from_its_source() {
+fn only_the_awaited_type_unblocks_a_command_and_a_move_waits_on_its_source() {
     let mut play = QueueFixture::new();
     play.wait(10, NODE, "BLMOVE a b LEFT LEFT 0");
     play.wait(11, NODE, "BZPOPMIN a 0");

@@ -153,14 +153,14 @@ mod tests {
     }
 
     #[test]
-    fn as_many_as_are_on_their_way_go_and_fewer_wait() {
+    fn commands_wait_only_if_they_are_fewer_than_those_in_flight() {
         let mut cx = Context::from_waker(Waker::noop());
         assert!(!GroupCommit::default().should_wait(10, 10, &InstantTimerClock, &mut cx));
         assert!(GroupCommit::default().should_wait(9, 10, &InstantTimerClock, &mut cx));
     }
 
     #[test]
-    fn who_waits_is_woken_when_the_time_is_over_and_then_goes() {
+    fn a_delayed_entry_is_woken_and_proposed_when_the_delay_ends() {
         let woken = Arc::new(WakeFlag::default());
         let waker = Waker::from(Arc::clone(&woken));
         let mut cx = Context::from_waker(&waker);

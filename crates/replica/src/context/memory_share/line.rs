@@ -46,7 +46,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_who_comes_again_is_behind_those_who_wait_and_nobody_waits_for_one_who_has_left() {
+    fn a_new_ticket_queues_last_and_a_dropped_ticket_blocks_no_other() {
         let line = ExclusiveWorkQueue::default();
         let (busy, leaving, waiting) = (line.join(), line.join(), line.join());
         drop(leaving);

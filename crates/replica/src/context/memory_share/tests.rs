@@ -65,7 +65,7 @@ fn a_first_snapshot_counts_once_when_it_has_become_the_state() {
 }
 
 #[test]
-fn with_eviction_only_the_largest_shards_make_room_and_a_full_cache_has_equal_parts() {
+fn only_the_largest_shards_evict_and_a_full_cache_is_shared_equally() {
     let parts = |held| ask_all(held, |it, _| it.limit(true));
     assert_eq!(parts([200, 700, 0, 0, 0]), [225, 750, 378, 378, 378]);
     assert_eq!(parts([200, 500, 300, 100, 0]), [225, 343, 328, 256, 221]);
@@ -97,7 +97,7 @@ fn a_root_that_has_the_keys_evicts_only_what_the_learner_beside_it_needs() {
 }
 
 #[test]
-fn room_is_made_for_a_new_member_until_it_has_arrived_but_not_for_one_that_replays() {
+fn memory_is_freed_for_a_new_member_until_it_is_loaded_but_not_for_a_replay() {
     let neighbours = NodeUsageCounters::default();
     let (stays, mut other) = (member(&neighbours, false, 800), member(&neighbours, false, 0));
     other.0.on_tick(at(0), ReplicaFreshness::Behind);
@@ -109,7 +109,7 @@ fn room_is_made_for_a_new_member_until_it_has_arrived_but_not_for_one_that_repla
 }
 
 #[test]
-fn a_leader_with_the_disk_engine_grows_only_into_what_is_free_on_the_other_machines() {
+fn a_leader_with_the_disk_engine_grows_only_as_far_as_other_nodes_have_space() {
     let mut leader = MemoryBudget::new(NodeUsageCounters::default(), false, u64::MAX);
     leader.tell(data(0, true), 0);
     let (limit_bytes, others_bytes, part_bytes) = (LIMIT, 950 * MIB, 480 * MIB);
@@ -257,7 +257,7 @@ proptest! {
     }
 
     #[test]
-    fn caches_that_go_on_writing_end_with_equal_parts_of_the_limit_whoever_came_first(
+    fn caches_that_keep_writing_converge_on_equal_shares_of_the_limit(
         firsts in vec(0..LIMIT, 1..=8),
     ) {
         let mut machine = TestNode::new(firsts.len());

@@ -8,7 +8,7 @@ use crate::context::session::{CommandKind, ReadSizeClass, StartDecision};
 use crate::encoding::entry;
 
 #[test]
-fn sessions_take_turns_and_each_has_one_read_out_at_a_time() {
+fn sessions_take_turns_and_each_has_one_read_in_flight() {
     let (mut relay, sessions) = (Relay::default(), [(); 3].map(|()| SharedSession::default()));
     let kind = CommandKind::Read(Consistency::Linearizable, ReadSizeClass::Keys);
     for (session, shared_session) in (0..).zip(&sessions) {

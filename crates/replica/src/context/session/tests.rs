@@ -72,7 +72,7 @@ fn a_waiter_that_is_forgotten_says_that_the_outcome_is_unknown() {
 }
 
 #[test]
-fn what_is_held_behind_a_forgotten_waiter_is_answered_too() {
+fn commands_queued_behind_a_dropped_reply_handle_also_get_replies() {
     let shared_session = SharedSession::default();
     let write = go(&shared_session, CommandKind::Write);
     hold(&shared_session, READ);
@@ -85,7 +85,7 @@ fn what_is_held_behind_a_forgotten_waiter_is_answered_too() {
 }
 
 #[test]
-fn answers_that_nobody_takes_are_bounded_where_they_have_memory_of_their_own() {
+fn uncollected_replies_that_own_their_memory_are_bounded() {
     let pool = Pool::with_limit(BUFFER_POOL_BYTES_MIN);
     let pipelines = [(); 2].map(|()| SharedSession::weighing(pool.clone(), ReplyOwnership::All));
     // The replies share one value, so that the test itself uses little memory.
@@ -114,7 +114,7 @@ fn answers_that_nobody_takes_are_bounded_where_they_have_memory_of_their_own() {
 }
 
 #[test]
-fn a_client_with_large_answers_to_take_is_behind_with_what_it_asked_for_later() {
+fn an_uncollected_large_reply_delays_only_the_later_reads_of_its_session() {
     let shared_session = SharedSession::weighing(Pool::default(), ReplyOwnership::Remade);
     let reads = [(); 4].map(|()| go(&shared_session, READ));
     let [first, second, third, last] = reads;
@@ -169,7 +169,7 @@ fn answers_between_writes_that_make_a_value_anew_are_bounded_in_memory_too() {
 }
 
 #[test]
-fn a_read_waits_for_the_writes_before_it_and_holds_what_is_behind_it() {
+fn a_read_waits_for_earlier_writes_and_delays_later_commands() {
     let shared_session = SharedSession::default();
     let write = go(&shared_session, CommandKind::Write);
     hold(&shared_session, READ);
@@ -211,7 +211,7 @@ fn all_sessions_of_a_node_together_place_a_limited_number_of_wide_reads() {
 }
 
 #[test]
-fn a_read_behind_a_write_that_has_not_left_is_placed_and_holds_nobody() {
+fn a_read_behind_an_unsent_write_joins_its_batch_and_delays_no_command() {
     let shared_session = SharedSession::default();
     let first = go(&shared_session, CommandKind::Write);
     let read = place(&shared_session);
@@ -267,7 +267,7 @@ fn a_write_takes_along_the_reads_that_wait_for_what_has_left() {
 }
 
 #[test]
-fn a_write_does_not_go_before_a_read_that_goes_by_itself() {
+fn a_write_does_not_overtake_a_read_that_runs_outside_a_batch() {
     let shared_session = SharedSession::default();
     let read = go(&shared_session, READ);
     hold(&shared_session, CommandKind::Write);

@@ -171,7 +171,7 @@ fn an_entry_that_takes_long_says_so_and_is_one_that_versions_can_read_which_know
 }
 
 #[test]
-fn an_entry_says_whether_its_work_depends_on_what_its_keys_hold() {
+fn an_entry_reports_whether_its_cost_depends_on_the_values_of_its_keys() {
     let entry = |words: &[&str]| {
         let mut out = Vec::new();
         put_header(&mut out);

@@ -240,7 +240,7 @@ mod tests {
     }
 
     #[test]
-    fn whoever_reads_a_snapshot_learns_whether_the_engine_had_no_space_for_it() {
+    fn loading_a_snapshot_reports_whether_the_engine_ran_out_of_space() {
         let mut keyspace = Keyspace::open(Box::new(MemoryEngine::new())).unwrap();
         keyspace.begin(EntryStamp { index: 1, timestamp_ms: 1, seed: 0 });
         keyspace.finish().unwrap();

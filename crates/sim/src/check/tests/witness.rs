@@ -4,7 +4,7 @@
 use super::*;
 
 #[test]
-fn long_history_in_order_is_good() {
+fn a_long_ordered_history_passes_the_witness_check() {
     let judgement = judge(&history(&[
         "0 1 2 READ v.0 -> nil",
         "0 3 9 PUT v.0 a -> @10",

@@ -122,7 +122,7 @@ fn a_certificate_is_revoked_if_any_list_names_it_or_its_ca() {
 }
 
 #[test]
-fn a_revoked_ca_lets_nobody_in_although_it_is_among_the_trusted_ones() {
+fn a_revoked_ca_admits_no_client_even_if_it_is_trusted() {
     let dir = tempfile::tempdir().unwrap();
     let chain = std::fs::read_to_string(data("below.pem")).unwrap();
     let (own, middle) = chain.split_at(chain.rfind("-----BEGIN").unwrap());

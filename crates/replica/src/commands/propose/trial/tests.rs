@@ -225,7 +225,7 @@ fn count(parts: &[u8]) -> usize {
 const SET_AND_GET: &str = "redis.call('SET', KEYS[1], ARGV[1]); return redis.call('GET', KEYS[1])";
 
 #[test]
-fn a_script_sees_what_comes_before_it_in_its_entry_and_others_see_what_it_wrote() {
+fn a_script_sees_earlier_writes_of_its_entry_and_later_commands_see_its_writes() {
     let mut play = TrialFixture::default();
     let mut parts = Vec::new();
     put(&mut parts, &["SET", "a", "5"]);
@@ -475,7 +475,7 @@ fn a_trial_that_is_given_up_ends_with_all_of_its_scripts() {
 }
 
 #[test]
-fn what_a_script_publishes_has_no_more_space_than_what_it_writes() {
+fn the_messages_of_a_script_have_the_same_size_limit_as_its_writes() {
     let mut play = TrialFixture::default();
     let mut parts = Vec::new();
     let publish = "local v = string.rep('x', 1000000)
