@@ -245,8 +245,8 @@ impl EtcdImport<'_> {
         match field(&self.call(&request, ATTEMPTS)?, "count") {
             Value::Int(count) if *count < self.keys_without_lease => {
                 Err(StepError::Failed(format!(
-                    "the cluster contains only {count} of {} keys, because another client imported or \
-                 deleted keys concurrently. Import into a new cluster",
+                    "the cluster contains only {count} of {} keys, because another client imported \
+                     or deleted keys concurrently. Import into a new cluster",
                     self.keys
                 )))
             }

@@ -275,9 +275,9 @@ fn judge_memory(
              --max-memory on the nodes, or use --engine disk"
         );
         if options.checks {
-            source_stats.problems.add(text)
+            source_stats.problems.add(text);
         } else {
-            say(&format!("warning: {text}"))
+            say(&format!("warning: {text}"));
         }
     }
     Ok(free)

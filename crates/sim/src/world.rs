@@ -450,7 +450,7 @@ impl World {
             PollResult::Waits | PollResult::Done { main: false, .. } => {}
             PollResult::Done { life, main: true } => self.end(&life, ExitReason::Exited),
             PollResult::Panicked { life, message } => {
-                self.end(&life, ExitReason::Panicked(message))
+                self.end(&life, ExitReason::Panicked(message));
             }
         }
         self.take_spawned();

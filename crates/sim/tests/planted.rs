@@ -299,7 +299,7 @@ fn a_message_that_comes_before_its_write_is_found() {
     let place = BugSearch::new("groups", 40, &["messages"]);
     let mut found = None;
     search(Some(PlantedBug::AnswersOvertake), place, false, |outcome, _| {
-        found = Some(outcome.seed)
+        found = Some(outcome.seed);
     });
     println!("messages: seed {}", found.expect("not found"));
 }

@@ -159,7 +159,7 @@ impl ExpectedMembers {
         let came_about = verdict == Verdict::Done;
         match order {
             Operation::Await(node) | Operation::Add(node) => {
-                self.0[node].part = MemberState::Member
+                self.0[node].part = MemberState::Member;
             }
             Operation::Replace { old, new } => {
                 self.0[new].part = MemberState::Member;

@@ -135,7 +135,7 @@ fn exposures(layers: &Layers) -> Result<Vec<ParsedListener>, Failure> {
     match exposures.iter_mut().find(|exposure| exposure.address == address && address.port != 0) {
         Some(exposure) => exposure.protocols.extend(left),
         None => {
-            exposures.insert(0, ParsedListener { place: given.place, address, protocols: left })
+            exposures.insert(0, ParsedListener { place: given.place, address, protocols: left });
         }
     }
     Ok(exposures)

@@ -91,7 +91,7 @@ impl ValueSummary {
     }
 }
 
-/// Writes the pieces that an [`ValueSummary`] has counted.
+/// Writes the pieces that a [`ValueSummary`] has counted.
 #[derive(Debug)]
 pub(super) struct Encoder {
     pub(super) value_summary: ValueSummary,

@@ -248,9 +248,7 @@ impl Replica {
                 (_, ApplyOutput::Waits { ticket, part }) => {
                     waiting.extend(reply_handle.map(|reply_handle| (reply_handle, ticket, part)));
                 }
-                (_, ApplyOutput::View(view)) => {
-                    views.extend(reply_handle.map(|reply_handle| (reply_handle, view)))
-                }
+                (_, ApplyOutput::View(view)) => views.extend(reply_handle.map(|it| (it, view))),
                 _ => unreachable!("it is no answer"),
             }
             if let ReplyDestination::Origin { node, .. } = owner

@@ -439,7 +439,7 @@ fn while_nodes_have_free_memory_a_large_shard_neither_evicts_nor_refuses_writes(
     for policy in ["volatile-lru", "allkeys-lru"] {
         let sim = &mut more_than_half_full(0);
         (1..=3).for_each(|number| {
-            drop(OpenConnection::after(sim, number, &["CONFIG SET maxmemory 28mb"]))
+            drop(OpenConnection::after(sim, number, &["CONFIG SET maxmemory 28mb"]));
         });
         let policy = format!("CONFIG SET maxmemory-policy {policy}");
         // No split divides this database.
@@ -481,7 +481,7 @@ fn a_leader_with_the_disk_engine_checks_the_first_split_against_its_followers_me
 fn growth_uses_a_memory_limit_that_was_just_raised() {
     let sim = &mut more_than_half_full(0);
     (1..=3).for_each(|number| {
-        drop(OpenConnection::after(sim, number, &["CONFIG SET maxmemory 24mb"]))
+        drop(OpenConnection::after(sim, number, &["CONFIG SET maxmemory 24mb"]));
     });
     assert_eq!(order(sim, "GROW 2"), ok());
     until_at_rest(sim, 2);

@@ -32,7 +32,7 @@ pub(super) fn save(
     match (change, old) {
         (Change::None, _) | (Change::Delete, None) => return Ok(()),
         (Change::Delete, Some(old)) => {
-            on.store.remove(&place, old, ElementCleanup::Drop, on.revision)?
+            on.store.remove(&place, old, ElementCleanup::Drop, on.revision)?;
         }
         (Change::Store(document), _) => {
             let expire_ms = old.and_then(RecordSummary::expire_ms);

@@ -109,7 +109,7 @@ impl<'a> DiskControl<'a> {
         self.note(format_args!("{count} writes to {} are to land elsewhere", dir.display()));
         let targets = targets.iter().map(|it| it.to_path_buf()).collect();
         self.with(|device| {
-            device.stray = Some(MisdirectedWrite { count, dir: dir.to_owned(), targets })
+            device.stray = Some(MisdirectedWrite { count, dir: dir.to_owned(), targets });
         });
     }
 
