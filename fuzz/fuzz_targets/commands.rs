@@ -14,7 +14,7 @@ use quorate_engine::testing::ThreadedEngine;
 use quorate_engine::{DiskFactory, DiskOptions, Engine, EngineFactory, MemoryEngine};
 use quorate_fuzz::model::ModelEngine;
 use quorate_keyspace::snapshot::{Restore, export};
-use quorate_keyspace::{EntryStamp, Keyspace};
+use quorate_keyspace::{EntryContext, Keyspace};
 
 #[derive(Arbitrary, Debug)]
 enum Argument {
@@ -112,7 +112,7 @@ fuzz_target!(|steps: Vec<Step>| {
         now_ms += u64::from(step.wait_ms);
         let mut replies = keyspaces.iter_mut().map(|keyspace| {
             let index = keyspace.applied() + 1;
-            keyspace.begin(EntryStamp { index, timestamp_ms: now_ms, seed: index });
+            keyspace.begin(EntryContext { index, timestamp_ms: now_ms, seed: index });
             let reply = keyspace.apply(step.db % 16, spec, args.as_args()).expect("applied");
             if step.housekeep {
                 keyspace.housekeep(3, 3).expect("kept");

@@ -11,12 +11,16 @@ use quorate_consensus::snapshot::SnapshotStore;
 use quorate_consensus::{GroupId, Index, MembershipConfig, NodeId, SnapshotMetadata, Term};
 use quorate_engine::MemoryEngine;
 use quorate_keyspace::snapshot::{Restore, export};
-use quorate_keyspace::{EntryStamp, Keyspace};
+use quorate_keyspace::{EntryContext, Keyspace};
 
 fn keyspace() -> Keyspace {
     let mut keyspace = Keyspace::open(Box::new(MemoryEngine::new())).expect("fresh");
     for index in 1..40_u64 {
-        keyspace.begin(EntryStamp { index, timestamp_ms: 1_700_000_000_000 + index, seed: index });
+        keyspace.begin(EntryContext {
+            index,
+            timestamp_ms: 1_700_000_000_000 + index,
+            seed: index,
+        });
         let args =
             OwnedArgs::new(["SET".to_owned(), format!("k{index}"), "v".repeat(index as usize)]);
         let spec = command::lookup(b"SET").expect("SET");

@@ -4,7 +4,7 @@
 use quorate_api::backup::ExportOptions;
 use quorate_api::{OwnedArgs, Reply, command};
 use quorate_engine::MemoryEngine;
-use quorate_keyspace::{CLUSTER_FORMAT, EntryStamp, Keyspace};
+use quorate_keyspace::{CLUSTER_FORMAT, EntryContext, Keyspace};
 use quorate_rdb::{CommandBuilder, Dump, Error, Piece, Reader, Target, dump};
 
 /// The size limit for a value. A few compressed bytes can expand to a value that takes seconds to
@@ -37,7 +37,7 @@ pub fn read(payload: &[u8]) -> Result<Option<Vec<Piece>>, Error> {
 
 fn apply(keyspace: &mut Keyspace, args: &OwnedArgs) {
     let index = keyspace.applied() + 1;
-    keyspace.begin(EntryStamp { index, timestamp_ms: 1_700_000_000_000, seed: index });
+    keyspace.begin(EntryContext { index, timestamp_ms: 1_700_000_000_000, seed: index });
     keyspace.system_put(CLUSTER_FORMAT, vec![FORMAT].into()).expect("written");
     let spec = command::lookup(args.as_args().at(0)).expect("a command");
     assert_eq!(keyspace.apply(0, spec, args.as_args()).expect("applied"), Reply::Ok, "{args:?}");

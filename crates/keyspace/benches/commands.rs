@@ -15,7 +15,7 @@ use std::time::Instant;
 use quorate_api::{OwnedArgs, command};
 use quorate_engine::MemoryEngine;
 use quorate_keyspace::keyspace::EXPECTED_MAX;
-use quorate_keyspace::{EntryStamp, Keyspace};
+use quorate_keyspace::{EntryContext, Keyspace};
 
 /// `#` is replaced by one of the keys or members, `%` by another number.
 const COMMANDS: [&str; 7] = [
@@ -81,7 +81,7 @@ fn apply(keyspace: &mut Keyspace, entry: &[OwnedArgs]) {
     let spec =
         entry.first().and_then(|args| command::lookup(args.as_args().at(0))).expect("a command");
     let index = keyspace.applied() + 1;
-    keyspace.begin(EntryStamp { index, timestamp_ms: 1_700_000_000_000 + index, seed: index });
+    keyspace.begin(EntryContext { index, timestamp_ms: 1_700_000_000_000 + index, seed: index });
     for some in entry.chunks(EXPECTED_MAX) {
         keyspace.expect(some.iter().map(|args| (0, spec, args.as_args())));
         for args in some {

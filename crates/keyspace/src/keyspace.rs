@@ -46,7 +46,7 @@ use crate::system::housekeep::{self, CleanupResult};
 use crate::commands;
 use crate::context::counts::CountCache;
 use crate::context::stop::settle;
-use crate::layout::revision::{EntryStamp, revision, revision_after};
+use crate::layout::revision::{EntryContext, revision, revision_after};
 use crate::layout::system_space;
 use crate::store::Store;
 use crate::store::{chance, once};
@@ -55,7 +55,7 @@ use crate::system::watch::{self, WatchRef};
 /// The log entry that is being applied.
 #[derive(Clone, Copy, Debug)]
 struct OpenEntry {
-    moment: EntryStamp,
+    moment: EntryContext,
     /// The number of commands applied so far.
     position: u64,
 }
@@ -112,14 +112,15 @@ impl Keyspace {
     /// # Panics
     /// If the entry does not directly follow the last applied one, or that one is unfinished.
     /// Continuing would make this replica differ from the others.
-    pub fn begin(&mut self, moment: EntryStamp) {
+    pub fn begin(&mut self, moment: EntryContext) {
         assert!(self.open.is_none(), "the entry before was not finished");
         let next = self.applied() + 1;
         assert_eq!(moment.index, next, "entries are applied in order and once");
         // A dry run, or an entry that was rolled back, may have left recorded flushes.
         self.store.changes.flushes.clear();
         let timestamp_ms = moment.timestamp_ms.max(self.timestamp_ms());
-        self.open = Some(OpenEntry { moment: EntryStamp { timestamp_ms, ..moment }, position: 0 });
+        self.open =
+            Some(OpenEntry { moment: EntryContext { timestamp_ms, ..moment }, position: 0 });
     }
 
     /// As [`Keyspace::begin`], but the index may jump ahead. A cluster that is recovered from
@@ -127,11 +128,12 @@ impl Keyspace {
     ///
     /// # Panics
     /// If the index is not above the last applied one, or that entry is unfinished.
-    pub fn begin_beyond(&mut self, moment: EntryStamp) {
+    pub fn begin_beyond(&mut self, moment: EntryContext) {
         assert!(self.open.is_none(), "the entry before was not finished");
         assert!(moment.index > self.applied(), "indexes never go back");
         let timestamp_ms = moment.timestamp_ms.max(self.timestamp_ms());
-        self.open = Some(OpenEntry { moment: EntryStamp { timestamp_ms, ..moment }, position: 0 });
+        self.open =
+            Some(OpenEntry { moment: EntryContext { timestamp_ms, ..moment }, position: 0 });
     }
 
     /// Makes it possible to roll back the next entry, and ends its commands with
@@ -393,7 +395,7 @@ impl Keyspace {
         expire_max: usize,
         clear_max: usize,
     ) -> Result<CleanupResult, EngineError> {
-        let EntryStamp { index, timestamp_ms: now_ms, .. } = self.entry().moment;
+        let EntryContext { index, timestamp_ms: now_ms, .. } = self.entry().moment;
         // Use the entry's first revision, because a full entry has no position left for
         // housekeeping.
         let revision = revision(index, 0);
@@ -458,7 +460,7 @@ impl Keyspace {
     /// # Panics
     /// Outside of an entry.
     pub fn finish(&mut self) -> Result<(), EngineError> {
-        let EntryStamp { index, timestamp_ms, .. } = self.entry().moment;
+        let EntryContext { index, timestamp_ms, .. } = self.entry().moment;
         self.open = None;
         self.store.finish(index, timestamp_ms)
     }

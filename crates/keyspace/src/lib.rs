@@ -3,7 +3,7 @@
 //!
 //! The crate is deterministic. A [`Keyspace`] has no clock, no source of randomness and no I/O
 //! other than its storage engine. Each log entry supplies a timestamp and a random seed
-//! ([`EntryStamp`]), so the result of applying an entry depends only on the state and the entry. A
+//! ([`EntryContext`]), so the result of applying an entry depends only on the state and the entry. A
 //! rolling digest, stored in a system record, verifies that all replicas compute the same result.
 //!
 //! Start reading at [`keyspace`]. The section "Records" of `docs/internals/format.md` documents
@@ -56,7 +56,7 @@ pub use keyspace::dry_run::{DryRun, DryRunResult};
 pub use keyspace::frozen::{FetchedRecords, FrozenView};
 pub use keyspace::search_indexes::IndexDefinition;
 pub use keyspace::{Counters, DatabaseStats, Keyspace, Read};
-pub use layout::revision::EntryStamp;
+pub use layout::revision::EntryContext;
 pub use layout::slot::{SLOTS, slot};
 pub use layout::system_space::CLUSTER_FORMAT;
 pub use layout::{reply_codec, reply_size};

@@ -13,7 +13,7 @@ use crate::context::budget::Budget;
 use crate::keyspace::{Keyspace, Read};
 use crate::layout::index_counts::KeyCount;
 use crate::layout::record::Record;
-use crate::layout::revision::EntryStamp;
+use crate::layout::revision::EntryContext;
 use crate::layout::{slot, space, system_space};
 use crate::snapshot::{Restore, export};
 use crate::types::dictionary::LargeMeta;
@@ -57,7 +57,7 @@ impl TestKeyspace {
     pub(crate) fn entry<T>(&mut self, work: impl FnOnce(&mut Keyspace) -> T) -> T {
         let index = self.keyspace.applied() + 1;
         let seed = index.wrapping_mul(0x9e37_79b9_7f4a_7c15);
-        self.keyspace.begin(EntryStamp { index, timestamp_ms: self.now_ms, seed });
+        self.keyspace.begin(EntryContext { index, timestamp_ms: self.now_ms, seed });
         let result = work(&mut self.keyspace);
         self.keyspace.finish().expect("the entry is written");
         result

@@ -18,7 +18,7 @@ use quorate_engine::{
 use crate::context::budget::Budget;
 use crate::keyspace::Keyspace;
 use crate::keyspace::frozen::FetchedRecords;
-use crate::layout::revision::EntryStamp;
+use crate::layout::revision::EntryContext;
 use crate::search::IndexingLimits;
 use crate::system::scripts;
 
@@ -71,7 +71,7 @@ impl DryRun {
         indexing: IndexingLimits,
     ) -> FetchedRecords {
         let (result, fetched) = self.run(|keyspace| {
-            keyspace.begin(EntryStamp { index: keyspace.applied() + 1, timestamp_ms, seed: 0 });
+            keyspace.begin(EntryContext { index: keyspace.applied() + 1, timestamp_ms, seed: 0 });
             keyspace.housekeep(expire_max, clear_max)?;
             keyspace.update_indexes(indexing)
         });

@@ -11,7 +11,7 @@ use crate::commands;
 use crate::context::budget::{Budget, BudgetedReader};
 use crate::context::reading::{ReadContext, ReadStats};
 use crate::keyspace::frozen::{FrozenView, ReadSource};
-use crate::layout::revision::{EntryStamp, revision, revision_after};
+use crate::layout::revision::{EntryContext, revision, revision_after};
 use crate::store::usage::AccessTable;
 
 /// The result of a read.
@@ -161,7 +161,7 @@ impl Keyspace {
         [seen, draw]: [u64; 2],
         usage: Option<&AccessTable>,
     ) -> Result<Reply, EngineError> {
-        let EntryStamp { timestamp_ms: now_ms, seed, .. } = self.entry().moment;
+        let EntryContext { timestamp_ms: now_ms, seed, .. } = self.entry().moment;
         let reader = BudgetedReader::new(self.engine(), budget, self.store.meter(), &self.copies);
         let reading = ReadContext {
             reader: &reader,

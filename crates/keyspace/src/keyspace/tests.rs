@@ -54,7 +54,7 @@ fn space(byte: u8) -> [u8; 1] {
 #[should_panic(expected = "entries are applied in order and once")]
 fn an_entry_out_of_order_panics() {
     let mut keyspace = Keyspace::open(engine()).unwrap();
-    keyspace.begin(EntryStamp { index: 2, ..EntryStamp::default() });
+    keyspace.begin(EntryContext { index: 2, ..EntryContext::default() });
 }
 
 #[test]
@@ -69,7 +69,7 @@ fn a_command_outside_of_an_entry_panics() {
 #[should_panic(expected = "reads come between entries")]
 fn a_read_within_an_entry_panics() {
     let mut keyspace = Keyspace::open(engine()).unwrap();
-    keyspace.begin(EntryStamp { index: 1, ..EntryStamp::default() });
+    keyspace.begin(EntryContext { index: 1, ..EntryContext::default() });
     let (spec, args) = args("GET k");
     drop(keyspace.read(&Budget::of_an_entry(), 0, 0, spec, args.as_args()));
 }
@@ -328,7 +328,7 @@ fn an_export_ends_when_its_sink_breaks() {
 fn a_read_within_an_entry_sees_the_commands_so_far_and_changes_nothing() {
     let play = |looks: bool| {
         let (mut keyspace, mut seen) = (Keyspace::open(engine()).unwrap(), Vec::new());
-        keyspace.begin(EntryStamp { index: 1, timestamp_ms: START_MS, seed: 1 });
+        keyspace.begin(EntryContext { index: 1, timestamp_ms: START_MS, seed: 1 });
         for line in ["SET k 1 PX 100", "INCR k", "DEL k", "SET l 1"] {
             let mut look = |line| {
                 let (spec, args) = args(line);

@@ -16,7 +16,7 @@ const _: () = assert!(ENTRY_COMMANDS_MAX == 1 << POSITION_BITS);
 
 /// The entry that is being applied.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct EntryStamp {
+pub struct EntryContext {
     /// The entry's log index.
     pub index: u64,
     /// The timestamp that the leader has assigned to the entry, in Unix milliseconds.

@@ -24,7 +24,7 @@ use quorate_engine::{
 use crate::generic::transfer::{COPY_DESTINATION, CopyOptions};
 use crate::keyspace::Keyspace;
 use crate::layout::record::Record;
-use crate::layout::revision::{EntryStamp, revision};
+use crate::layout::revision::{EntryContext, revision};
 use crate::layout::space;
 use crate::plan::staging::pieces::PieceSplitter;
 use crate::system::staging;
@@ -201,7 +201,7 @@ fn plan(
     // Read the versions before the command runs, because the destination may be one of the sources.
     let versions = staging::versions(&keyspace.store, db, timestamp_ms, sources(spec, args))?;
     let Some(versions) = versions else { return Ok(PlanResult::AsItIs) };
-    keyspace.begin(EntryStamp { index: keyspace.applied() + 1, timestamp_ms, seed: 0 });
+    keyspace.begin(EntryContext { index: keyspace.applied() + 1, timestamp_ms, seed: 0 });
     let reply = keyspace.apply(db, spec, args)?;
     if reply == too_large() {
         return Ok(PlanResult::Refused(reply));

@@ -26,7 +26,7 @@ use crate::keyspace::Keyspace;
 use crate::layout::codec::Decoder;
 use crate::layout::database::Databases;
 use crate::layout::record::Record;
-use crate::layout::revision::{EntryStamp, revision};
+use crate::layout::revision::{EntryContext, revision};
 use crate::layout::search_index::Index;
 use crate::layout::space::{self, KeyBuf, damaged};
 use crate::layout::system_space::{self, CLUSTER_FORMAT};
@@ -76,7 +76,7 @@ impl Merge {
         if !root.databases().is_empty() {
             return Err(EngineError::Damage("the root group still owns Redis keys".to_owned()));
         }
-        root.begin_beyond(EntryStamp { index, timestamp_ms: 0, seed: 0 });
+        root.begin_beyond(EntryContext { index, timestamp_ms: 0, seed: 0 });
         let store = &mut root.store;
         store.drop_indexes(&|_| true)?;
         // The memory limit is the root group's share, which would evict the shards' scripts and
@@ -279,7 +279,7 @@ impl Target {
     fn next_entry(&mut self) -> Result<(), EngineError> {
         self.finish_entry()?;
         self.index += 1;
-        self.keyspace.begin(EntryStamp {
+        self.keyspace.begin(EntryContext {
             index: self.index,
             timestamp_ms: self.timestamp_ms,
             seed: 0,

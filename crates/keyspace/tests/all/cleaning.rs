@@ -6,7 +6,7 @@ use std::path::Path;
 use quorate_api::{OwnedArgs, Reply, command};
 use quorate_engine::testing::ThreadedEngine;
 use quorate_engine::{DiskFactory, DiskOptions, EngineFactory};
-use quorate_keyspace::{Budget, EntryStamp, Keyspace, ONCE_WINDOW_MS};
+use quorate_keyspace::{Budget, EntryContext, Keyspace, ONCE_WINDOW_MS};
 
 /// Buffers so small that all data is written to the disk.
 const SMALL: DiskOptions = DiskOptions { cache_bytes: 64 * 1024, flush_bytes: 64 * 1024 };
@@ -32,7 +32,7 @@ fn entry<T>(
     work: impl FnOnce(&mut Keyspace) -> T,
 ) -> T {
     let index = keyspace.applied() + 1;
-    keyspace.begin(EntryStamp { index, timestamp_ms, seed: 0 });
+    keyspace.begin(EntryContext { index, timestamp_ms, seed: 0 });
     let result = work(keyspace);
     keyspace.finish().unwrap();
     result

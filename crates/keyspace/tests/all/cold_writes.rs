@@ -6,7 +6,7 @@ use std::path::Path;
 use quorate_api::{OwnedArgs, Spec, command};
 use quorate_engine::testing::ThreadedEngine;
 use quorate_engine::{DiskFactory, DiskOptions, EngineFactory, Prefetch};
-use quorate_keyspace::{Access, EntryStamp, Keyspace, leaves_keys_known};
+use quorate_keyspace::{Access, EntryContext, Keyspace, leaves_keys_known};
 
 /// A cache that fits the plain-record marks of a few hundred keys, but hardly any record.
 const SMALL: DiskOptions = DiskOptions { cache_bytes: 64 * 1024, flush_bytes: 64 * 1024 };
@@ -179,7 +179,7 @@ fn apply(keyspace: &mut Keyspace, words: &[&str]) {
 fn apply_in(keyspace: &mut Keyspace, db: u8, words: &[&str]) {
     let (spec, args) = parsed(words);
     let index = keyspace.applied() + 1;
-    keyspace.begin(EntryStamp { index, timestamp_ms: 1000 + index, seed: 0 });
+    keyspace.begin(EntryContext { index, timestamp_ms: 1000 + index, seed: 0 });
     keyspace.apply(db, spec, args.as_args()).unwrap();
     keyspace.finish().unwrap();
 }
@@ -284,7 +284,7 @@ fn a_read_after_a_write_in_the_same_entry_finds_its_key_in_memory() {
             keyspace.admit(fetch.run().into());
         }
         let index = keyspace.applied() + 1;
-        keyspace.begin(EntryStamp { index, timestamp_ms: 1000 + index, seed: 0 });
+        keyspace.begin(EntryContext { index, timestamp_ms: 1000 + index, seed: 0 });
         keyspace.apply(0, spec, args).unwrap();
         let before = keyspace.engine().stats().waited_reads;
         for at in spec.key_positions(args) {

@@ -5,7 +5,7 @@
 
 use quorate_api::{OwnedArgs, Reply, Spec, command};
 use quorate_engine::MemoryEngine;
-use quorate_keyspace::{Budget, CLUSTER_FORMAT, EntryStamp, Keyspace};
+use quorate_keyspace::{Budget, CLUSTER_FORMAT, EntryContext, Keyspace};
 
 /// Commands whose replies are the same in both formats. `#n` is a number below n, `@n` a text of up
 /// to n bytes, and a slash separates choices.
@@ -101,7 +101,7 @@ impl TestRng {
 
 fn begin(keyspace: &mut Keyspace) {
     let index = keyspace.applied() + 1;
-    keyspace.begin(EntryStamp { index, timestamp_ms: 20 * index, seed: index });
+    keyspace.begin(EntryContext { index, timestamp_ms: 20 * index, seed: index });
 }
 
 fn in_format(format: u8) -> Keyspace {

@@ -4,7 +4,7 @@
 use quorate_api::{OwnedArgs, Reply, command};
 use quorate_engine::testing::ThreadedEngine;
 use quorate_engine::{DiskFactory, DiskOptions, Engine, EngineFactory, MemoryEngine};
-use quorate_keyspace::{Budget, CLUSTER_FORMAT, EntryStamp, Keyspace, Read};
+use quorate_keyspace::{Budget, CLUSTER_FORMAT, EntryContext, Keyspace, Read};
 
 const START_BYTES: usize = 1_000_000;
 const CHANGES: usize = 1_000;
@@ -13,7 +13,7 @@ fn apply(keyspace: &mut Keyspace, words: &[&str]) -> Reply {
     let args = OwnedArgs::new(words);
     let spec = command::lookup(args.as_args().at(0)).unwrap();
     let index = keyspace.applied() + 1;
-    keyspace.begin(EntryStamp { index, timestamp_ms: 1_000, seed: 0 });
+    keyspace.begin(EntryContext { index, timestamp_ms: 1_000, seed: 0 });
     let reply = keyspace.apply(0, spec, args.as_args()).unwrap();
     keyspace.finish().unwrap();
     reply
@@ -36,7 +36,7 @@ fn moves(
     change: impl Fn(&mut Keyspace, &mut Vec<u8>),
 ) -> usize {
     let mut keyspace = Keyspace::open(engine).unwrap();
-    keyspace.begin(EntryStamp { index: 1, timestamp_ms: 1_000, seed: 0 });
+    keyspace.begin(EntryContext { index: 1, timestamp_ms: 1_000, seed: 0 });
     keyspace.system_put(CLUSTER_FORMAT, vec![format].into()).unwrap();
     keyspace.finish().unwrap();
     let mut expected = vec![b'a'; START_BYTES];

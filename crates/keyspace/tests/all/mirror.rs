@@ -28,7 +28,7 @@ use quorate_engine::testing::{MirrorEngine, ThreadedEngine};
 use quorate_engine::{
     DiskFactory, DiskOptions, Engine, EngineError, EngineFactory, MemoryEngine, Reader as _,
 };
-use quorate_keyspace::{Access, Budget, CLUSTER_FORMAT, EntryStamp, Keyspace, Read, WatchRef};
+use quorate_keyspace::{Access, Budget, CLUSTER_FORMAT, EntryContext, Keyspace, Read, WatchRef};
 
 use self::arguments::call;
 
@@ -172,7 +172,7 @@ fn transact(keyspace: &mut Keyspace, db: u8, index: u64, rng: &mut TestRng) -> q
 fn apply(keyspace: &mut Keyspace, seed: u64, index: u64) {
     let mut rng = TestRng(seed ^ index.wrapping_mul(0x2545_f491_4f6c_dd1d));
     let now_ms = timestamp_of(index);
-    keyspace.begin(EntryStamp { index, timestamp_ms: now_ms, seed: rng.roll() });
+    keyspace.begin(EntryContext { index, timestamp_ms: now_ms, seed: rng.roll() });
     if index == UPGRADE_INDEX {
         keyspace.system_put(CLUSTER_FORMAT, vec![3].into()).unwrap();
     }

@@ -14,7 +14,7 @@ use quorate_consensus::{
     Term,
 };
 use quorate_engine::{Background, Engine, EngineError};
-use quorate_keyspace::{Budget, EntryStamp, Flush, Keyspace, Read, blocked_on};
+use quorate_keyspace::{Budget, EntryContext, Flush, Keyspace, Read, blocked_on};
 
 use crate::encoding::entry::{CleanupLimits, Command, Part, PartDecoder};
 use crate::encoding::format::CARRIED_FORMAT;
@@ -264,7 +264,7 @@ impl StateMachine {
         shards: Option<GroupShardingRole>,
         presentation: Option<TopologySettings>,
     ) -> Result<(), ApplyError> {
-        self.keyspace.begin(EntryStamp { index: 1, timestamp_ms: 0, seed: 0 });
+        self.keyspace.begin(EntryContext { index: 1, timestamp_ms: 0, seed: 0 });
         self.catalog.bootstrap(&mut self.keyspace, initial_members)?;
         let voters = initial_members.iter().map(|(node, _)| *node).collect();
         self.set_configuration(MembershipConfig { voters, ..MembershipConfig::default() })?;
@@ -364,7 +364,7 @@ impl StateMachine {
 
     /// Begins a write at `index` that is not a log entry, for a recovery or a restore.
     fn begin_beyond(&mut self, index: Index) {
-        self.keyspace.begin_beyond(EntryStamp { index: index.0, timestamp_ms: 0, seed: 0 });
+        self.keyspace.begin_beyond(EntryContext { index: index.0, timestamp_ms: 0, seed: 0 });
     }
 
     fn set_configuration(&mut self, configuration: MembershipConfig) -> Result<(), EngineError> {
@@ -464,7 +464,7 @@ impl StateMachine {
     }
 
     fn begin(&mut self, entry: &CommittedEntry, timestamp_ms: u64, seed: u64) {
-        self.keyspace.begin(EntryStamp { index: entry.index.0, timestamp_ms, seed });
+        self.keyspace.begin(EntryContext { index: entry.index.0, timestamp_ms, seed });
     }
 
     /// Applies the client requests of an entry. Returns the limits of the entry's housekeeping, if

@@ -4,7 +4,7 @@
 use quorate_api::{OwnedArgs, command};
 
 use super::*;
-use crate::layout::revision::EntryStamp;
+use crate::layout::revision::EntryContext;
 use crate::testing::{START_MS, TestKeyspace, TestRng, audit, words};
 
 /// Returns a random command for a script.
@@ -50,16 +50,16 @@ fn line(rng: &mut TestRng) -> String {
     }
 }
 
-fn moment(play: &TestKeyspace) -> EntryStamp {
+fn moment(play: &TestKeyspace) -> EntryContext {
     let index = play.keyspace.applied() + 1;
-    EntryStamp { index, timestamp_ms: play.now_ms, seed: index ^ 0x5eed }
+    EntryContext { index, timestamp_ms: play.now_ms, seed: index ^ 0x5eed }
 }
 
 /// Dry-runs `lines` as the next entry. Returns the commands that belong in the entry with their
 /// replies, and the resulting digest.
 fn trial(
     keyspace: &mut Keyspace,
-    moment: EntryStamp,
+    moment: EntryContext,
     lines: &[String],
 ) -> (Vec<(String, Reply)>, u64) {
     keyspace.begin(moment);
@@ -112,7 +112,7 @@ fn each_random_command_in_a_script_uses_a_new_seed() {
     let spec = command::lookup(b"RANDOMKEY").unwrap();
     let args = OwnedArgs::new(["RANDOMKEY"]);
     let mut drawn = play.keyspace.dry_run_here(|keyspace| {
-        keyspace.begin(EntryStamp { index: 65, timestamp_ms: START_MS, seed: 1 });
+        keyspace.begin(EntryContext { index: 65, timestamp_ms: START_MS, seed: 1 });
         let budget = Budget::of_an_entry();
         let mut draw = |n| {
             let tried = keyspace.try_command(&budget, 0, spec, args.as_args(), n);

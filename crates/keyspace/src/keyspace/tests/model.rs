@@ -182,7 +182,7 @@ enum RecordedEntry {
     Housekeep(usize, usize),
 }
 
-type Entry = (EntryStamp, Vec<RecordedEntry>);
+type Entry = (EntryContext, Vec<RecordedEntry>);
 
 fn repeat(keyspace: &mut Keyspace, entries: &[Entry]) {
     for (moment, deeds) in entries {
@@ -306,7 +306,7 @@ fn one_run(seed: u64) {
         play.now_ms += rng.below(8);
         model.now_ms = play.now_ms;
         let index = play.keyspace.applied() + 1;
-        let moment = EntryStamp { index, timestamp_ms: play.now_ms, seed: rng.roll() };
+        let moment = EntryContext { index, timestamp_ms: play.now_ms, seed: rng.roll() };
         let mut deeds = Vec::new();
         play.keyspace.begin(moment);
         for _ in 0..=rng.below(3) {

@@ -200,7 +200,7 @@ fn cursors_are_below_two_to_the_53_after_the_upgrade_and_older_ones_stay_valid()
         let found = scan_all(|cursor, call| {
             if call == 20 {
                 let index = play.keyspace.applied() + 1;
-                play.keyspace.begin(EntryStamp { index, timestamp_ms: 0, seed: 0 });
+                play.keyspace.begin(EntryContext { index, timestamp_ms: 0, seed: 0 });
                 play.keyspace.system_put(crate::CLUSTER_FORMAT, vec![2].into()).unwrap();
                 play.keyspace.finish().unwrap();
             }

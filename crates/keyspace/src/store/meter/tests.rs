@@ -6,7 +6,7 @@ use quorate_engine::EngineError;
 
 use super::*;
 use crate::testing::{TestKeyspace, audit, records};
-use crate::{EntryStamp, Keyspace};
+use crate::{EntryContext, Keyspace};
 
 const ELEMENTS: usize = 6000;
 
@@ -23,7 +23,7 @@ fn large() -> TestKeyspace {
 /// Begins the next entry, and applies `lines` in it.
 fn apply(keyspace: &mut Keyspace, lines: &[&str]) -> Result<Vec<Reply>, EngineError> {
     let (index, timestamp_ms) = (keyspace.applied() + 1, keyspace.timestamp_ms());
-    keyspace.begin(EntryStamp { index, timestamp_ms, seed: 7 });
+    keyspace.begin(EntryContext { index, timestamp_ms, seed: 7 });
     let apply = |line: &&str| {
         let args = OwnedArgs::new(line.split(' '));
         keyspace.apply(0, command::lookup(args.as_args().at(0)).unwrap(), args.as_args())

@@ -5,7 +5,7 @@ use quorate_engine::{DeferReason, EngineError};
 use quorate_rdb::{CommandBuilder, document};
 
 use crate::context::budget::{Budget, reply_too_large};
-use crate::layout::revision::EntryStamp;
+use crate::layout::revision::EntryContext;
 use crate::testing::{TestKeyspace, play_on, show, words};
 use crate::{Keyspace, Read, Sizes};
 
@@ -166,7 +166,11 @@ fn interruption(
 ) -> Option<DeferReason> {
     let (spec, args) = call(line);
     play.keyspace.dry_run_here(|trial| {
-        trial.begin(EntryStamp { index: trial.applied() + 1, timestamp_ms: play.now_ms, seed: 0 });
+        trial.begin(EntryContext {
+            index: trial.applied() + 1,
+            timestamp_ms: play.now_ms,
+            seed: 0,
+        });
         limit(trial);
         let result = trial.apply(0, spec, args.as_args());
         assert_eq!(result.is_err(), trial.exceeded().is_some(), "{line:.40}");

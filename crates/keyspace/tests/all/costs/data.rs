@@ -4,7 +4,7 @@
 use std::sync::{Arc, Mutex};
 
 use quorate_api::{OwnedArgs, Spec, command};
-use quorate_keyspace::{Budget, CLUSTER_FORMAT, EntryStamp, Keyspace};
+use quorate_keyspace::{Budget, CLUSTER_FORMAT, EntryContext, Keyspace};
 
 use crate::costs::counting::{Cost, CountingEngine};
 
@@ -19,7 +19,7 @@ pub(crate) struct Fixture {
 
 fn begin(keyspace: &mut Keyspace) {
     let index = keyspace.applied() + 1;
-    keyspace.begin(EntryStamp { index, timestamp_ms: 10 * index, seed: index });
+    keyspace.begin(EntryContext { index, timestamp_ms: 10 * index, seed: index });
 }
 
 fn call(line: &str) -> (&'static Spec, OwnedArgs) {

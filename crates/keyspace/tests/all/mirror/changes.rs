@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use quorate_api::{CommandId, OwnedCall, Reply};
 use quorate_engine::MemoryEngine;
 use quorate_keyspace::{
-    Budget, CLUSTER_FORMAT, Change, DbKey, EntryStamp, KeyChange, Keyspace, Read, VERSIONED_KEYS,
+    Budget, CLUSTER_FORMAT, Change, DbKey, EntryContext, KeyChange, Keyspace, Read, VERSIONED_KEYS,
 };
 
 use super::{SEED, TestRng, any_command, apply, call, number_of, timestamp_of};
@@ -101,7 +101,7 @@ fn every_write_of_a_key_names_an_event_for_it() {
     let (mut rng, mut keyspace) = (TestRng(seed()), listened_to());
     let all_events = OwnedCall::new(["KEY.EVENTS", "EA"]).unwrap();
     for index in 1..=6000 {
-        keyspace.begin(EntryStamp { index, timestamp_ms: timestamp_of(index), seed: rng.roll() });
+        keyspace.begin(EntryContext { index, timestamp_ms: timestamp_of(index), seed: rng.roll() });
         if index == 1 {
             keyspace.system_put(CLUSTER_FORMAT, vec![3].into()).unwrap();
             keyspace.apply(0, all_events.spec, all_events.args.as_args()).unwrap();

@@ -4,7 +4,7 @@
 use quorate_api::versioned::{
     Import, ImportStep, KeyRange, KeyValue, Put, RangeRequest, RangeResponse, Request as _,
 };
-use quorate_keyspace::{Budget, EntryStamp, Read};
+use quorate_keyspace::{Budget, EntryContext, Read};
 
 use crate::versioned::node::{Node, call};
 
@@ -99,7 +99,7 @@ fn a_large_deletion_is_rolled_back_on_the_event_loop_and_cleaned_up_in_rounds() 
     node.say("VKV.PUT /other w");
     let (before, digest) = (node.keyspace.versioned(), node.keyspace.digest());
     assert!(node.keyspace.set_savepoint());
-    node.keyspace.begin(EntryStamp {
+    node.keyspace.begin(EntryContext {
         index: node.keyspace.applied() + 1,
         timestamp_ms: 0,
         seed: 0,

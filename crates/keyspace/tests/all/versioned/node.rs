@@ -7,7 +7,7 @@ use quorate_api::{CommandId, OwnedArgs, OwnedCall, Reply, command};
 use quorate_engine::testing::ThreadedEngine;
 use quorate_engine::{DiskFactory, DiskOptions, Engine, EngineFactory as _, MemoryEngine};
 use quorate_keyspace::snapshot::{Restore, export};
-use quorate_keyspace::{Access, Budget, CLUSTER_FORMAT, EntryStamp, Keyspace, Read};
+use quorate_keyspace::{Access, Budget, CLUSTER_FORMAT, EntryContext, Keyspace, Read};
 use tempfile::TempDir;
 
 /// Buffers so small that most records are only on the disk.
@@ -21,7 +21,7 @@ pub(crate) struct Node {
 /// The timestamp of an entry is its index, in seconds.
 fn begin(keyspace: &mut Keyspace) {
     let index = keyspace.applied() + 1;
-    keyspace.begin(EntryStamp { index, timestamp_ms: 1000 * index, seed: index });
+    keyspace.begin(EntryContext { index, timestamp_ms: 1000 * index, seed: index });
 }
 
 /// The call of a command line.

@@ -11,7 +11,7 @@ use quorate_api::command::{Family, Flags};
 use quorate_api::limits::DATABASES;
 use quorate_consensus::{CommittedEntry, EntryBody, Index};
 use quorate_engine::{FetchJob, Prefetch};
-use quorate_keyspace::{Access, EntryStamp, FetchedRecords, Keyspace, reads_elements};
+use quorate_keyspace::{Access, EntryContext, FetchedRecords, Keyspace, reads_elements};
 
 use self::seen_keys::SeenKeys;
 use crate::commands::apply::queue::ApplyQueue;
@@ -327,7 +327,7 @@ fn fetch_missing(
 fn run_entry(keyspace: &mut Keyspace, entry: &[u8]) -> Result<(), ApplyError> {
     let (timestamp_ms, seed, mut parts) = PartDecoder::of_entry(entry, Vec::new())?;
     keyspace.limit_work();
-    keyspace.begin(EntryStamp { index: keyspace.applied() + 1, timestamp_ms, seed });
+    keyspace.begin(EntryContext { index: keyspace.applied() + 1, timestamp_ms, seed });
     while let Some(part) = parts.next()? {
         if let Part::Housekeep(limits) = part {
             keyspace.housekeep(limits.expire_max, limits.clear_max)?;

@@ -36,7 +36,7 @@ use quorate_api::{ErrorCode, Message, Reply};
 use quorate_consensus::planted::{self, PlantedBug};
 use quorate_engine::{DeferReason, EngineError};
 use quorate_env::{Clock, Mono};
-use quorate_keyspace::{EntryStamp, Keyspace, reply_codec, reply_size};
+use quorate_keyspace::{EntryContext, Keyspace, reply_codec, reply_size};
 use quorate_script::{Interpreter, LogLevel, Session};
 
 use self::calls::{EntrySpace, TrialExecutor, TrialScriptHost};
@@ -243,7 +243,7 @@ impl TrialState<'_, '_, '_, '_> {
         let bytes = |range| input.get(range).unwrap_or_default();
         let (timestamp_ms, seed, mut parts) = PartDecoder::of_entry(input, Vec::with_capacity(64))?;
         let index = self.calls.borrow().keyspace.applied() + 1;
-        self.calls.borrow_mut().keyspace.begin(EntryStamp { index, timestamp_ms, seed });
+        self.calls.borrow_mut().keyspace.begin(EntryContext { index, timestamp_ms, seed });
         let mut start = parts.position();
         self.out.extend_from_slice(bytes(0..start));
         // The commands after a script also count towards the entry's command limit.

@@ -3,7 +3,7 @@
 use quorate_api::OwnedCall;
 use quorate_consensus::Term;
 use quorate_engine::MemoryEngine;
-use quorate_keyspace::{EntryStamp, Keyspace};
+use quorate_keyspace::{EntryContext, Keyspace};
 
 use super::queue::{ATTEMPTS_MAX, BlockedCommandQueue};
 use super::*;
@@ -26,7 +26,7 @@ impl QueueFixture {
     fn apply(&mut self, line: &str) {
         let call = OwnedCall::new(line.split(' ')).unwrap();
         let index = self.keyspace.applied() + 1;
-        self.keyspace.begin(EntryStamp { index, timestamp_ms: index, seed: 0 });
+        self.keyspace.begin(EntryContext { index, timestamp_ms: index, seed: 0 });
         self.keyspace.apply(0, call.spec, call.args.as_args()).unwrap();
         self.keyspace.finish().unwrap();
         self.queue.stir(&self.keyspace.take_changes());

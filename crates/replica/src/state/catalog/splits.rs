@@ -200,7 +200,7 @@ impl Catalog {
 mod tests {
     use quorate_api::shards::ShardId;
     use quorate_engine::MemoryEngine;
-    use quorate_keyspace::EntryStamp;
+    use quorate_keyspace::EntryContext;
 
     use super::*;
 
@@ -210,7 +210,7 @@ mod tests {
         let mut catalog = Catalog::load(&keyspace).unwrap();
         let map = ShardMap::even(1);
         let owner = map.owner(ShardId::FIRST).unwrap();
-        keyspace.begin(EntryStamp { index: 1, timestamp_ms: 1, seed: 0 });
+        keyspace.begin(EntryContext { index: 1, timestamp_ms: 1, seed: 0 });
         catalog.set_shards(&mut keyspace, GroupShardingRole::Shard(owner.clone())).unwrap();
         for (step, stage) in [
             (

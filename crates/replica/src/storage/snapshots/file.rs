@@ -171,7 +171,7 @@ mod tests {
     use quorate_engine::engine::Visitor;
     use quorate_engine::{EngineStats, FoundValue, MemoryEngine, Reader};
     use quorate_env::local::MemoryDisk;
-    use quorate_keyspace::EntryStamp;
+    use quorate_keyspace::EntryContext;
 
     use super::*;
 
@@ -242,7 +242,7 @@ mod tests {
     #[test]
     fn loading_a_snapshot_reports_whether_the_engine_ran_out_of_space() {
         let mut keyspace = Keyspace::open(Box::new(MemoryEngine::new())).unwrap();
-        keyspace.begin(EntryStamp { index: 1, timestamp_ms: 1, seed: 0 });
+        keyspace.begin(EntryContext { index: 1, timestamp_ms: 1, seed: 0 });
         keyspace.finish().unwrap();
         let disk = Arc::new(MemoryDisk::default());
         let store = SnapshotStore::open(disk, Path::new("/snapshots"), GroupId(1)).unwrap();

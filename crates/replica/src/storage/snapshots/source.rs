@@ -96,7 +96,7 @@ impl StreamingEncoder {
 mod tests {
     use quorate_consensus::{Index, MembershipConfig, Term};
     use quorate_engine::MemoryEngine;
-    use quorate_keyspace::EntryStamp;
+    use quorate_keyspace::EntryContext;
 
     use super::*;
     use crate::encoding::members::RECOVERED;
@@ -104,7 +104,7 @@ mod tests {
     #[test]
     fn the_pieces_of_a_large_value_each_hold_only_their_own_bytes() {
         let mut keyspace = Keyspace::open(Box::new(MemoryEngine::new())).unwrap();
-        keyspace.begin(EntryStamp { index: 1, timestamp_ms: 1, seed: 0 });
+        keyspace.begin(EntryContext { index: 1, timestamp_ms: 1, seed: 0 });
         keyspace.system_put(RECOVERED, vec![7; 8 * PIECE_BYTES].into()).unwrap();
         keyspace.finish().unwrap();
         let configuration = MembershipConfig::default();
