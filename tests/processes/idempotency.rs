@@ -142,7 +142,7 @@ fn a_repeated_put_gets_its_original_reply_although_the_memory_is_full() {
     assert_eq!(first.status, 204);
     cluster.tell(0, &["SET", "large", &"v".repeat(2 << 20)]);
     until("the node reports the full memory", LONG, || {
-        let status = http::get(cluster.addr(0), "/v1/status").unwrap().text();
+        let status = http::get(cluster.addr(0), "/v1/node").unwrap().text();
         if status.contains("memory-full") { Ok(()) } else { Err(status) }
     });
     let again = write(&cluster, 0, "PUT /v1/kv/pay", "payment-17", "100");

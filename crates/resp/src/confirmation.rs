@@ -27,6 +27,10 @@ use crate::words::is;
 
 /// The delay before a failed read barrier is retried.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
+/// For how long one confirmation also covers later clients that need no password, so that a client
+/// which connects for each request pays for no barrier. Such a client gains nothing, because it
+/// could have connected that much earlier.
+const REUSE_TIME: Duration = Duration::from_secs(1);
 /// For a job queue worker that is processing a job: how long its login waits for an outage to end,
 /// and the minimum delay between its read barriers.
 const WORKER_TIMEOUT: Duration = Duration::from_secs(30);
@@ -36,11 +40,17 @@ impl Session {
     /// Logs the connection in as `who`. A login that depends on the ACL users stays unconfirmed
     /// until the node has rechecked its credentials (`proof`) after a read barrier.
     pub(crate) fn log_in(&mut self, who: AuthUser, proof: Credentials) {
-        let is_final = matches!(who, AuthUser::Stranger | AuthUser::Unlocked);
-        self.unconfirmed = (!is_final).then(|| {
-            let since = self.server.env.clock.now();
-            Box::new(UnconfirmedLogin { proof, since, barrier: ReadBarrierState::Wanted })
-        });
+        let since = self.server.env.clock.now();
+        let is_final = match who {
+            AuthUser::Stranger | AuthUser::Unlocked => true,
+            AuthUser::Implied if self.server.password.is_none() => {
+                self.server.confirmed_login.get().is_some_and(|at| since.since(at) < REUSE_TIME)
+            }
+            AuthUser::Implied | AuthUser::Known(_) => false,
+        };
+        let barrier = ReadBarrierState::Wanted;
+        self.unconfirmed =
+            (!is_final).then(|| Box::new(UnconfirmedLogin { proof, since, barrier }));
         self.speak_for(who);
     }
 
@@ -169,7 +179,10 @@ impl Session {
             Ok(()) if self.server.is_loading() => {
                 login.barrier = ReadBarrierState::Failed(Error::loading());
             }
-            Ok(()) => self.confirm_login(),
+            Ok(()) => {
+                self.server.confirmed_login.update(|at| at.max(Some(login.since)));
+                self.confirm_login();
+            }
         }
         true
     }

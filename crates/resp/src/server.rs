@@ -15,7 +15,7 @@ use quorate_api::reply::TOO_MANY_CLIENTS;
 use quorate_api::topology::Group;
 use quorate_api::tracking::{Invalidations, TRACKED_KEYS_DEFAULT};
 use quorate_api::{Answer, Api, Channels, Consistency, Reply, Session};
-use quorate_env::Env;
+use quorate_env::{Env, Mono};
 use tokio::sync::watch;
 
 use crate::atomic::{AtomicTime, ThreadSafeCell};
@@ -132,6 +132,8 @@ pub struct PerThreadServer {
     pub(crate) draining: Cell<bool>,
     /// False once the node is known to have loaded its data.
     loading: Cell<bool>,
+    /// The time of the latest login that a read barrier has confirmed.
+    pub(crate) confirmed_login: Cell<Option<Mono>>,
     spare_buffers: RefCell<Vec<Vec<u8>>>,
 }
 
@@ -214,6 +216,7 @@ impl PerThreadServer {
             is_shutdown_requested: watch::Sender::new(false),
             draining: Cell::new(false),
             loading: Cell::new(matches!(thread, ThreadRole::Main(_))),
+            confirmed_login: Cell::new(None),
             spare_buffers: RefCell::default(),
             redirected: RefCell::default(),
             is_sharded: Cell::new(false),

@@ -248,7 +248,7 @@ fn a_cold_read_that_has_waited_for_a_long_write_still_gets_its_time_for_the_disk
     let (answer, took) = sim.ask(follower, &["MGET", "k4999", "far"]);
     assert_eq!(answer, Frame::Array(vec![bulk("new"), bulk("cold")]));
     assert!(took > TAKES - SOON * 2, "it has not waited: {took:?}");
-    assert_eq!(sim.status(follower).cold_reads, 1);
+    assert_eq!(sim.status(follower).cold_reads, 2, "the MGET, and the barrier of its login");
     assert_eq!(sim.answers(long)[0].0, ok());
 }
 
