@@ -3,8 +3,8 @@
 //!
 //! The crate is deterministic. A [`Keyspace`] has no clock, no source of randomness and no I/O
 //! other than its storage engine. Each log entry supplies a timestamp and a random seed
-//! ([`EntryContext`]), so the result of applying an entry depends only on the state and the entry. A
-//! rolling digest, stored in a system record, verifies that all replicas compute the same result.
+//! ([`EntryContext`]), so the result of applying an entry depends only on the state and the entry.
+//! A rolling digest, stored in a system record, verifies that all replicas compute the same result.
 //!
 //! Start reading at [`keyspace`]. The section "Records" of `docs/internals/format.md` documents
 //! every stored byte.

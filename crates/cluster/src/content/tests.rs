@@ -94,7 +94,7 @@ fn every_stored_record_belongs_to_a_kind_of_content_or_is_internal() {
     for (declared, rows) in [
         (tags("keyspace/src/layout/space.rs"), SPACES),
         (tags("keyspace/src/layout/system_space.rs"), SYSTEM_RECORDS),
-        (fields("replica/src/state/catalog.rs", "ReplicatedGroupMetadata"), CATALOG),
+        (fields("replica/src/state/catalog.rs", "Catalog"), CATALOG),
         (fields("replica/src/encoding/members.rs", "Members"), MEMBERS),
         (fields("replica/src/encoding/shards.rs", "Layout"), LAYOUT),
     ] {
