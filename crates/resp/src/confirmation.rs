@@ -16,7 +16,6 @@ use quorate_api::acl::{Caller, Credentials, Users};
 use quorate_api::audit::{Outcome, Record};
 use quorate_api::command::Flags;
 use quorate_api::{Args, CommandId as Id, Consistency, Error, Spec};
-use quorate_env::Mono;
 
 use self::unconfirmed::{ReadBarrierState, UnconfirmedLogin};
 use crate::access::AuthUser;
@@ -69,7 +68,7 @@ impl Session {
         if let Some(login) = &mut self.unconfirmed {
             // An HTTP request's connection is short-lived, so start the read barrier that confirms
             // the login only if a command needs the confirmation.
-            login.barrier = ReadBarrierState::Idle(Mono(Duration::MAX));
+            login.barrier = ReadBarrierState::Idle(None);
         }
     }
 
@@ -144,15 +143,16 @@ impl Session {
     pub(crate) fn poll_confirmation(&mut self, cx: &mut Context<'_>) -> bool {
         let Some(login) = &mut self.unconfirmed else { return false };
         let now = self.server.env.clock.now();
-        match login.barrier {
-            ReadBarrierState::Running(_) => {}
-            ReadBarrierState::Failed(_) => {
-                login.barrier = ReadBarrierState::Idle(now + RETRY_PAUSE);
-            }
-            ReadBarrierState::Idle(until) if now < until => {}
-            ReadBarrierState::Wanted | ReadBarrierState::Idle(_) => {
-                login.barrier = ReadBarrierState::Running(self.server.api().catch_up());
-            }
+        if let ReadBarrierState::Failed(_) = login.barrier {
+            login.barrier = ReadBarrierState::Idle(Some(self.server.env.clock.sleep(RETRY_PAUSE)));
+        }
+        let is_due = match &mut login.barrier {
+            ReadBarrierState::Wanted => true,
+            ReadBarrierState::Idle(Some(pause)) => pause.as_mut().poll(cx).is_ready(),
+            _ => false,
+        };
+        if is_due {
+            login.barrier = ReadBarrierState::Running(self.server.api().catch_up());
         }
         let ReadBarrierState::Running(barrier) = &mut login.barrier else { return false };
         let Poll::Ready(result) = barrier.as_mut().poll(cx) else { return false };

@@ -147,3 +147,17 @@ fn only_connections_that_are_older_than_the_password_keep_their_access_without_i
         assert_eq!(subscriber.so_far().len(), 2, "seed {seed}: {:?}", subscriber.so_far());
     }
 }
+
+#[test]
+fn an_idle_connection_from_an_outage_keeps_its_access_when_a_password_is_set_later() {
+    let mut sim = Sim::new(1, 3);
+    assert_eq!(sim.ask(1, &["SET", "secret", "v"]).0, ok());
+    (2..=3).for_each(|number| sim.stop(number, KillMode::Process));
+    sim.run_for(Duration::from_secs(3));
+    let idle = sim.begin_in_parts(1, &[&["PING"], GET], Duration::from_secs(15));
+    sim.run_for(Duration::from_secs(5));
+    (2..=3).for_each(|number| sim.start(number));
+    sim.run_for(Duration::from_secs(5));
+    assert_eq!(sim.ask(2, SET_PASSWORD).0, ok());
+    assert_eq!(sim.answers(idle).remove(1).0, bulk("v"));
+}
