@@ -372,18 +372,24 @@ fn wait_for_three_voters(service: &Service) {
 }
 
 #[test]
-fn a_member_without_requirepass_requires_the_password_of_the_first_node() {
-    let services = [Service::new(), Service::new()];
-    assert_eq!(services[0].start("--requirepass secret").process.terminate(), Some(0));
-    let _first = start_member(&services, 0, "--requirepass secret");
-    assert_eq!(services[0].converse(&["AUTH secret", "SET k v"], 2), ["+OK", "+OK"]);
-    let second = start_member(&services, 1, "");
-    until("the second node has the users", || {
-        let reply = ask(&second.addr, "GET k")?;
-        assert_ne!(reply, "v", "a client without the password was served");
-        reply.starts_with("-NOAUTH").then_some(())
-    });
-    assert_eq!(services[1].converse(&["AUTH secret", "STRLEN k"], 2), ["+OK", ":1"]);
+fn a_member_without_requirepass_requires_the_current_password_of_the_first_node() {
+    for user in ["", "--user default on nopass ~* &* +@all"] {
+        let services = [Service::new(), Service::new()];
+        assert_eq!(services[0].start(user).process.terminate(), Some(0));
+        let start_first =
+            |password| start_member(&services, 0, &format!("--requirepass {password} {user}"));
+        assert_eq!(start_first("old").process.terminate(), Some(0));
+        let _first = start_first("new");
+        assert_eq!(services[0].converse(&["AUTH new", "SET k v"], 2), ["+OK", "+OK"]);
+        let second = start_member(&services, 1, "");
+        until("the second node has the users", || {
+            let reply = ask(&second.addr, "GET k")?;
+            assert_ne!(reply, "v", "a client without the password was served");
+            reply.starts_with("-NOAUTH").then_some(())
+        });
+        assert_eq!(services[1].converse(&["AUTH new", "STRLEN k"], 2), ["+OK", ":1"]);
+        assert!(services[1].converse(&["AUTH old"], 1)[0].starts_with("-WRONGPASS"), "{user}");
+    }
 }
 
 #[test]

@@ -100,8 +100,10 @@ fn start(args: &[OsString], version: &'static str) -> Result<(), Failure> {
     config.complete(&layers(config.flags.clone())?).map_err(Failure::Usage)?;
     let mut settings = Settings::check(&layers(config.flags.clone())?)?;
     // Without a cluster secret, a new member must prove that it has the password.
-    if !settings.server.node.secret.is_empty() {
-        config.users.share_password(config.flags.get(REQUIREPASS).map(str::to_owned));
+    if !settings.server.node.secret.is_empty()
+        && let Some(password) = config.flags.get(REQUIREPASS)
+    {
+        config.users.share_password(password);
     }
     // Order matters: this may execute the binary again, which must not interrupt an import.
     allocator::tune();

@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use quorate::{Bytes, Env};
-use quorate_api::acl::{SharedUsers, User, UserChanges, Users};
+use quorate_api::acl::{SharedUsers, User, UserChanges};
 use quorate_api::limits::USERS_MAX;
 use quorate_api::{Api, CommandId, Handle, Reply};
 
@@ -31,7 +31,7 @@ const RETRY_PAUSE_MAX: Duration = Duration::from_secs(5);
 pub(super) struct ConfiguredUsers {
     by_name: BTreeMap<String, User>,
     has_file: bool,
-    /// The password that the cluster must store, unless `default` already has one.
+    /// The password that the cluster must store for an unconfigured `default`.
     shared_password: Option<String>,
     /// One warning for each user with rules for commands that Quorate does not have.
     pub(super) warnings: Vec<String>,
@@ -100,11 +100,14 @@ impl ConfiguredUsers {
         }
     }
 
-    /// Makes the start store `requirepass` for a `default` without a password. A member that lacks
-    /// the directive would otherwise give all clients access to the whole cluster.
-    pub(super) fn share_password(&mut self, requirepass: Option<String>) {
-        if self.default_user().is_none() {
-            self.shared_password = requirepass;
+    /// Makes the start store `requirepass` as the password of `default`, unless the configuration
+    /// gives that user other passwords. A member that lacks the directive would otherwise give all
+    /// clients access to the whole cluster.
+    pub(super) fn share_password(&mut self, requirepass: &str) {
+        match self.by_name.get_mut(DEFAULT) {
+            Some(default) if default.has_no_password() => set_only_password(default, requirepass),
+            Some(_) => {}
+            None => self.shared_password = Some(requirepass.to_owned()),
         }
     }
 
@@ -117,7 +120,8 @@ impl ConfiguredUsers {
         write_names(data_dir, &all)?;
         let change = |name: &String| {
             // `default` can't be deleted. With `nopass`, it requires the password of each node.
-            let reset = || (name == DEFAULT).then(|| User::implied(None));
+            let password = self.shared_password.as_deref().map(str::as_bytes);
+            let reset = || (name == DEFAULT).then(|| User::implied(password));
             (Bytes::from(name.clone()), self.by_name.get(name).cloned().or_else(reset))
         };
         let changes = all.iter().map(change).collect();
@@ -164,44 +168,38 @@ impl UserUpdate {
     ) -> Result<(), String> {
         api.catch_up().await.map_err(|error| error.to_string())?;
         let stored = roster.applied();
-        let mut changes = Vec::from_iter(&self.changes);
+        let mut changes = self.changes.clone();
+        if let Some(password) = &self.shared_password {
+            // Keep the permissions that clients have given to `default`.
+            let record = stored.record(DEFAULT.as_bytes());
+            let mut user = record.map_or(User::implied(None), |it| it.user.clone());
+            set_only_password(&mut user, password);
+            changes.entry(Bytes::from(DEFAULT)).or_insert(Some(user));
+        }
+        let mut changes = Vec::from_iter(&changes);
         changes.retain(|(name, wanted)| !stored.has_stored(name, wanted.as_ref()));
         // Deletions come first, because the number of users is limited.
         changes.sort_by_key(|(_, wanted)| wanted.is_some());
         for (name, wanted) in changes {
-            replace(node, &stored, name, wanted.as_ref()).await?;
+            let (id, args) = match (wanted, stored.record(name)) {
+                (None, _) => (CommandId::AclDelete, internal::args(CommandId::AclDelete, &[name])),
+                (Some(user), Some(old)) => {
+                    (CommandId::AclPut, user.in_place_of(&old.user, name, old.changed))
+                }
+                (Some(user), None) => (CommandId::AclPut, user.in_place_of(user, name, 0)),
+            };
+            if internal::write(node, id, args).await? == Reply::Nil {
+                return Err("another client has changed a user at the same time".to_owned());
+            }
         }
-        api.catch_up().await.map_err(|error| error.to_string())?;
-        let (stored, name) = (roster.applied(), DEFAULT.as_bytes());
-        let mut default = stored.record(name).map_or(User::implied(None), |it| it.user.clone());
-        if let Some(password) = &self.shared_password
-            && default.has_no_password()
-        {
-            default.set(format!(">{password}").as_bytes()).map_err(|wrong| wrong.to_string())?;
-            replace(node, &stored, name, Some(&default)).await?;
-        }
-        Ok(())
+        api.catch_up().await.map_err(|error| error.to_string())
     }
 }
 
-/// Replaces or deletes the user `name`, unless that user has changed since `stored`.
-async fn replace(
-    node: &Handle,
-    stored: &Users,
-    name: &[u8],
-    wanted: Option<&User>,
-) -> Result<(), String> {
-    let (id, args) = match (wanted, stored.record(name)) {
-        (None, _) => (CommandId::AclDelete, internal::args(CommandId::AclDelete, &[name])),
-        (Some(user), Some(old)) => {
-            (CommandId::AclPut, user.in_place_of(&old.user, name, old.changed))
-        }
-        (Some(user), None) => (CommandId::AclPut, user.in_place_of(user, name, 0)),
-    };
-    if internal::write(node, id, args).await? == Reply::Nil {
-        return Err("another client has changed a user at the same time".to_owned());
+fn set_only_password(user: &mut User, password: &str) {
+    for rule in ["resetpass", &format!(">{password}")] {
+        user.set(rule.as_bytes()).expect("any text can be a user's only password");
     }
-    Ok(())
 }
 
 fn read_names(data_dir: &Path) -> Result<BTreeSet<String>, String> {
