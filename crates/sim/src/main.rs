@@ -33,7 +33,7 @@ usage: quorate-sim [--seed N | --seeds A..B | --hours H [--from A]] [option ...]
                   nine (from 3 machines to 9, with 12 shards), thirty (to 30, with 100)
   --families F,.. the command families besides registers and counters, instead of the seed's: all,
                   none, or some of scripts, queues, semaphore, streams, pipelines, pubsub, large,
-                  staged, eviction, bulk, departures, search
+                  staged, eviction, bulk, departures, search, permissions
   --lying-disks   syncs do nothing: the control, which must fail
   --toy DEFECT    a toy in the node's place: none, stale-reads, lazy-sync, lying-refusal,
                   torn-blocks, stays-down

@@ -254,6 +254,9 @@ impl<'a> Run<'a> {
                 self.world.disk(host).lie_about_syncs();
             }
         }
+        if setup.tuning.copies_on_write {
+            self.cluster.hosts().into_iter().for_each(|host| self.world.disk(host).copy_on_write());
+        }
         if setup.policy && setup.nodes >= 3 {
             self.cluster.give_zones();
             self.operator_queue.order(Request::Policy(setup.nodes));

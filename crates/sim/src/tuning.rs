@@ -30,6 +30,8 @@ pub struct Tuning {
     pub memory: Option<(u64, EvictionPolicy)>,
     /// Whether the members have a secret, and use the handshake of encrypted connections.
     pub encrypts: bool,
+    /// Whether the disks need free space even to overwrite, as with Btrfs or ZFS.
+    pub copies_on_write: bool,
 }
 
 /// Leaves the bytes of a connection as they are, because TLS draws random numbers that a seed
@@ -73,7 +75,8 @@ impl Tuning {
         // The keys without a TTL must fit, or the cluster would rightly reject the final writes.
         let megabytes = 2 + families.heavy_count();
         let memory = families.contains(Family::Eviction).then_some((megabytes << 20, policy));
-        Self { slow_lanes, busy_threshold, patience, memory, encrypts: random.one_in(2) }
+        let (encrypts, copies_on_write) = (random.one_in(2), random.one_in(3));
+        Self { slow_lanes, busy_threshold, patience, memory, encrypts, copies_on_write }
     }
 
     /// Applies the settings to the configuration of a node.

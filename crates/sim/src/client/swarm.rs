@@ -13,6 +13,7 @@ mod departures;
 mod eviction;
 mod large;
 mod last_reads;
+mod permissions;
 mod pipelines;
 mod pubsub;
 mod queues;
@@ -95,6 +96,8 @@ families! {
     Departures: departures, 1;
     /// Hashes in a search index.
     Search: search, 1;
+    /// Users whose permissions are revoked while they write.
+    Permissions: permissions, 1;
 }
 
 /// The families that a run uses.

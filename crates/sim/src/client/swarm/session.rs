@@ -22,8 +22,10 @@ const STEPS_PER_CONNECTION: u64 = 20;
 const HARMLESS: &[&str] = &[
     "BUSYGROUP ",
     "NOGROUP ",
+    "NOPERM ",
     "NOSCRIPT ",
     "NOTBUSY ",
+    "WRONGPASS ",
     "Script killed by user",
     "Index already exists",
     "Unknown index name",

@@ -136,6 +136,11 @@ impl<'a> DiskControl<'a> {
         self.with(|device| device.lies = true);
     }
 
+    /// Makes a full disk refuse to overwrite, as a copy-on-write file system does.
+    pub fn copy_on_write(self) {
+        self.with(|device| device.copies_on_write = true);
+    }
+
     /// Leaves `bytes` of free space, or less if there already was less.
     pub fn fill(self, bytes: u64) {
         self.note(format_args!("{bytes} bytes of space left"));

@@ -49,6 +49,8 @@ pub(crate) struct Device {
     pub(crate) struck: TriggerCounts,
     /// Whether syncs report success without persisting anything.
     pub(crate) lies: bool,
+    /// Whether overwriting needs as much free space as the write has bytes.
+    pub(crate) copies_on_write: bool,
 }
 
 /// How often the armed disk faults have triggered.
@@ -138,6 +140,7 @@ impl Device {
             latency: std::time::Duration::ZERO,
             struck: TriggerCounts::default(),
             lies: false,
+            copies_on_write: false,
         }
     }
 
@@ -220,6 +223,9 @@ impl Device {
         let len = self.inode(inode)?.cached.len;
         let end = offset + bytes.len() as u64;
         if end <= len {
+            if self.copies_on_write && self.free() < bytes.len() as u64 {
+                return Err(io::ErrorKind::StorageFull.into());
+            }
             self.inode(inode)?.write(bytes, offset);
             return Ok(());
         }
