@@ -1,6 +1,7 @@
 // Tests that one node's dashboard shows the status, slow logs, clients and plots of all members.
 
 import assert from "node:assert/strict";
+import { spawnSync } from "node:child_process";
 import { once } from "node:events";
 import { connect } from "node:net";
 import { test } from "node:test";
@@ -132,6 +133,37 @@ test("the user who loads another member is stopped on all members", async (t) =>
   for (const socket of sockets)
     await until("the client is disconnected", async () => socket.closed);
   assert.match(JSON.stringify(await far.run(["ACL", "GETUSER", name])), /"off"/);
+});
+
+test("the doctor names the same heavy user of another member as the command line", async (t) => {
+  const [leader, near, far] = await startCluster(t, ["--max-memory", "256mb"]);
+  await leader.run(["ACL", "SETUSER", "hung", "on", ">hung", "~*", "+@all"]);
+  await leader.run(["SETRANGE", "large", 1 << 20, "x"]);
+  await far.run(["DBSIZE"]);
+  const page = await open(t, near.url, { failures: /status of 503/ });
+  const doctor = card(page, "Doctor");
+  await sees(doctor, `${far.id} answers`);
+  assert.equal(await doctor.getByText("voters", { exact: true }).count(), 1);
+
+  // These clients never read their replies.
+  for (let count = 0; count < 8; count++) {
+    const socket = connect(Number(new URL(far.url).port), "127.0.0.1").pause();
+    socket.on("error", () => socket.destroy());
+    socket.write(`AUTH hung hung\r\n${"GET large\r\n".repeat(40)}`);
+    t.after(() => socket.destroy());
+  }
+  const finding = doctor.getByRole("listitem").filter({ hasText: `${far.id} buffers` });
+  await sees(finding, "user hung ");
+  await until("the command names the user", async () => {
+    const args = ["doctor", "--addr", near.addr];
+    const { stdout } = spawnSync(String(process.env.QUORATE_TEST_BINARY), args);
+    return RegExp(`${far.id} buffers +advice +user hung `).test(String(stdout));
+  });
+  await checkLooks(page, "doctor-heavy-user");
+
+  await far.kill();
+  await sees(doctor, `No data from ${far.id}.`);
+  await checkLooks(page, "doctor-silent");
 });
 
 test("the writes that a follower catches up on are not plotted as load", async (t) => {

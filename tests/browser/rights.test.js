@@ -176,13 +176,24 @@ test("another site's page can't tell whether a key exists", async (t) => {
   assert.equal(await embed("private"), await embed("absent"));
 });
 
-test("the doctor shows commands as code, and names the node that it checks", async (t) => {
+test("the doctor shows commands as code", async (t) => {
   const page = await openAs(t, "default", "secret");
   const finding = { what: "load", state: "advice", found: "<b>", advice: "run `quorate <i>`" };
-  await page.route("**/v1/doctor", (route) => route.fulfill({ json: { findings: [finding] } }));
+  await page.route("**/doctor", (route) => route.fulfill({ json: { findings: [finding] } }));
   await sees(card(page, "Doctor").locator("li code"), /^quorate <i>$/);
-  await sees(card(page, "Doctor"), "These checks run on n1.");
-  await page.unroute("**/v1/doctor");
+  await page.unroute("**/doctor");
   await sees(card(page, "Doctor"), "n1 leads");
   await checkLooks(page, "doctor");
+});
+
+test("an administrator cannot stop their own user", async (t) => {
+  await node.run(["ACL", "SETUSER", "admin", "on", ">admin", "~*", "&*", "+@all"]);
+  const page = await openAs(t, "admin");
+  await page.getByRole("link", { name: "Console" }).click();
+  await enter(page, "set load 1");
+  await page.getByRole("link", { name: "Clients", exact: true }).click();
+  await click(page, "Stop admin");
+  await submit(page, "Stop");
+  await sees(page.getByRole("dialog"), "Stopping your own user would lock you out.");
+  assert.match(JSON.stringify(await node.run(["ACL", "GETUSER", "admin"])), /"on"/);
 });

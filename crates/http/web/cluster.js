@@ -57,7 +57,7 @@ function Cards({ onChange, ...membership }) {
       ${node.layout && html`<${Growth} node=${node} layout=${node.layout} />`}
       <div class="overview">
         <${Card} title="Topology"><${Picture} ...${overview} /><//>
-        <${Advice} id=${node.id} />
+        <${Advice} node=${node} />
       </div>
       <${Members} ...${overview} onChange=${onChange} />
       <${Plan} />

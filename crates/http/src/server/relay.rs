@@ -42,6 +42,7 @@ pub(super) fn routes() -> Router<Arc<Client>> {
     Router::new()
         .route("/v1/nodes/{member}/cluster/shards", get(answer))
         .route("/v1/nodes/{member}/commands", post(answer))
+        .route("/v1/nodes/{member}/doctor", get(answer))
         .route("/v1/nodes/{member}/history", get(answer))
         .route("/v1/nodes/{member}/settings", get(answer))
         .route("/v1/nodes/{member}/settings/{name}", post(answer))
