@@ -8,7 +8,7 @@ use std::collections::VecDeque;
 
 use serde::Serialize;
 
-use super::pipe::{Message, Sample, State};
+use super::pipe::{Member, Message, Sample, State};
 
 const EVENTS_MAX: usize = 100;
 const MESSAGES_MAX: usize = 256;
@@ -39,6 +39,10 @@ pub(super) struct History {
     pub(super) newest: u64,
     events: VecDeque<Numbered<Event>>,
     messages: VecDeque<Numbered<Message>>,
+    /// The learners, according to the leader of `leader_term`.
+    learners: Vec<String>,
+    /// The highest term in which a node has reported that it leads.
+    leader_term: u64,
 }
 
 impl History {
@@ -64,6 +68,24 @@ impl History {
         for (kind, text) in before.iter().flat_map(|before| changes(id, before, &sample.state)) {
             self.tell(sample.at_us, kind, id, text);
         }
+        if sample.state.leads() && sample.state.term >= self.leader_term {
+            self.record_promotions(sample);
+        }
+    }
+
+    /// Compares the members in the leader's `sample` with the previous learners. A node's own role
+    /// would be misleading: a restarted voter is a learner until it has replayed its promotion.
+    fn record_promotions(&mut self, sample: &Sample) {
+        let before = std::mem::take(&mut self.learners);
+        for Member { id, is_voter, .. } in &sample.state.members {
+            if !is_voter {
+                self.learners.push(id.clone());
+            } else if before.contains(id) {
+                let text = format!("{id} has caught up, and is a voter now");
+                self.tell(sample.at_us, "promoted", id, text);
+            }
+        }
+        self.leader_term = sample.state.term;
     }
 
     /// Returns true if `text` repeats the node's last event. Repeats occur because a vote request
@@ -132,9 +154,6 @@ fn changes(id: &str, before: &State, now: &State) -> Vec<(&'static str, String)>
     if now.snapshots > before.snapshots {
         changes.push(("snapshot", format!("{id} has received a snapshot")));
     }
-    if before.role == "learner" && now.role == "follower" {
-        changes.push(("promoted", format!("{id} has caught up, and is a voter now")));
-    }
     changes
 }
 
@@ -172,6 +191,33 @@ mod tests {
         assert_eq!(texts(&history), ["n1 is a candidate in term 4"]);
         assert_eq!(history.messages(0).len(), 2);
         assert!(history.messages(history.newest).is_empty());
+    }
+
+    /// Returns a sample of a node that has `role` in `term`, and knows the member n2.
+    fn sample(role: &str, term: u64, is_voter: bool) -> Sample {
+        let members = vec![Member { id: "n2".to_owned(), addr: String::new(), is_voter }];
+        let state = State { role: role.to_owned(), term, members, ..State::default() };
+        Sample { state, ..Sample::default() }
+    }
+
+    #[test]
+    fn a_restarted_voter_that_replays_its_promotion_is_not_announced() {
+        let (mut history, replaying) = (History::default(), sample("learner", 2, false));
+        history.record("n1", None, &sample("leader", 2, true));
+        history.record("n2", None, &replaying);
+        history.record("n2", Some(&replaying.state), &sample("follower", 2, true));
+        history.record("n1", None, &sample("leader", 2, true));
+        assert_eq!(texts(&history), [""; 0]);
+    }
+
+    #[test]
+    fn a_promotion_is_announced_once_although_a_deposed_leader_has_missed_it() {
+        let mut history = History::default();
+        for _ in 0..2 {
+            history.record("n1", None, &sample("leader", 2, false));
+            history.record("n3", None, &sample("leader", 3, true));
+        }
+        assert_eq!(texts(&history), ["n2 has caught up, and is a voter now"]);
     }
 
     #[test]
