@@ -151,6 +151,7 @@ test("the console prints each shape of reply as redis-cli does", async (t) => {
     ["HSET", "note:1", "text", 'two\nlines <b>"\\\x07\b\x01'],
     ["SET", "doctor", "two\nlines"],
     ["RPUSH", "eleven", ..."abcdefghijk"],
+    ["SADD", "tags", "a", "b"],
     ["ZADD", "scores", "1.5", "a", "inf", "b"],
     ["XADD", "events", "1-1", "a", "b"],
     ["SET", "large", "9007199254740993"],
@@ -166,6 +167,10 @@ test("the console prints each shape of reply as redis-cli does", async (t) => {
     "lrange eleven 0 -1",
     "hgetall missing",
     "hgetall note:1",
+    "smembers tags",
+    "smembers missing",
+    "eval 'redis.setresp(3) return {map={a={set={b=true}},c=redis.call(\"smembers\",KEYS[1])}}' 1 tags",
+    `eval 'return {verbatim_string={format="txt",string="two\\nlines <b>"}}' 0`,
     "mget large missing",
     "zrange scores 0 -1 withscores",
     "xread streams events 0",
@@ -179,5 +184,16 @@ test("the console prints each shape of reply as redis-cli does", async (t) => {
     // In this mode, redis-cli also prints the duration of a slow command.
     assert.equal(await enter(page, line), printed.replace(/\n(\([\d.]+s\)\n)?$/, ""), line);
   }
+  // redis-cli has no format for big numbers.
+  assert.equal(await enter(page, `eval 'return {big_number="12"}' 0`), "(big number) 12");
+  for (const line of [
+    "info server",
+    "client info",
+    "client list",
+    "memory doctor",
+    "latency doctor",
+  ])
+    assert.doesNotMatch(await enter(page, line), /^["(]/, line);
+  await enter(page, "smembers tags");
   await checkLooks(page, "console-search");
 });

@@ -21,6 +21,7 @@ use self::link::{ReadError, RespConnection};
 use self::output::Output;
 use self::request::{Commands, Watch};
 pub(crate) use self::text::read_text;
+use self::translate::Types;
 use crate::charged::OverflowPolicy;
 use crate::client::{Client, RequestClient};
 use crate::error::{Problem, ProblemKind};
@@ -80,9 +81,9 @@ async fn run(RequestClient(client): RequestClient, request: Request) -> Result<R
     let (mut link, policies) = client.work(length, send).await;
     let mut output = Output::new(client.account(), policies);
     if is_transaction {
-        execute(&mut link, count, &mut output).await?;
+        execute(&mut link, count, asked.types, &mut output).await?;
     } else {
-        replies(&mut link, count, &mut output).await?;
+        replies(&mut link, count, asked.types, &mut output).await?;
     }
     Ok(answer::content("application/json", output.finish()))
 }
@@ -155,11 +156,12 @@ fn changed(why: &str) -> Problem {
 async fn replies(
     link: &mut RespConnection,
     count: usize,
+    types: Types,
     output: &mut Output<'_>,
 ) -> Result<(), Problem> {
     for _ in 0..count {
         output.begin_reply();
-        match translate::reply(link, output).await {
+        match translate::reply(link, types, output).await {
             Ok(()) => output.end_reply(),
             Err(ReadError::Closed) => output.replace_reply(UNANSWERED),
             Err(ReadError::Malformed) => return Err(Problem::unexpected_reply()),
@@ -173,6 +175,7 @@ async fn replies(
 async fn execute(
     link: &mut RespConnection,
     count: usize,
+    types: Types,
     output: &mut Output<'_>,
 ) -> Result<(), Problem> {
     let broken = |why| match why {
@@ -189,7 +192,7 @@ async fn execute(
         errors.push(link.error().await.map_err(broken)?);
     }
     match link.line().await.map_err(broken)? {
-        (b'*', length) if length == count.to_string() => replies(link, count, output).await,
+        (b'*', length) if length == count.to_string() => replies(link, count, types, output).await,
         (b'_', _) => Err(changed("a watched key was modified concurrently")),
         (b'-', of_all) => {
             for error in errors {

@@ -230,7 +230,7 @@ export function send(method, path, body, signal = AbortSignal.timeout(4 * PATIEN
  * The replies to commands, with errors among them.
  *
  * @param {Command[]} commands
- * @param {{db?: number, transaction?: boolean, watch?: Watch[], on?: string}} [options] `on` names a member.
+ * @param {{db?: number, transaction?: boolean, watch?: Watch[], types?: "exact", on?: string}} [options] `on` names a member.
  * @param {AbortSignal} [signal]
  * @returns {Promise<Reply[]>}
  */

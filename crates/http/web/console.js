@@ -67,9 +67,8 @@ export class Console extends Component {
     try {
       const topic = /^help(?:\s+|$)(.*)/i.exec(line.trim())?.[1];
       if (topic === undefined) {
-        const args = parseLine(line);
-        const reply = await session.execute(args, running.signal);
-        exchange.answer = shownReply(reply, args.join(" "));
+        const reply = await session.execute(parseLine(line), running.signal);
+        exchange.answer = shownReply(reply);
         exchange.isError = reply?.error !== undefined;
       } else {
         exchange.answer = help(table.length > 0 || !topic ? table : await loadTable(), topic);

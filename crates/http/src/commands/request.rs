@@ -9,6 +9,7 @@ use quorate_api::{CommandId as Id, command};
 use serde::de::{Error as _, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer};
 
+use super::translate::Types;
 use crate::binary::Binary;
 use crate::error::Problem;
 
@@ -32,6 +33,8 @@ pub(super) struct Commands {
     pub(super) transaction: bool,
     #[serde(default)]
     pub(super) watch: List<Watch>,
+    #[serde(default)]
+    pub(super) types: Types,
 }
 
 #[derive(Deserialize)]

@@ -3,6 +3,7 @@
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use quorate_env::tasks::yield_now;
+use serde::Deserialize;
 
 use super::link::{ReadError, RespConnection};
 use super::output::Output;
@@ -14,9 +15,23 @@ const PIECE_BYTES: usize = 3 * 8 * 1024;
 /// The `txt:` before a verbatim string.
 const FORMAT_BYTES: usize = 4;
 
-/// An array or map that is still being translated. For a map, both keys and values are counted.
+/// Selects how many RESP3 types the JSON distinguishes.
+#[derive(Clone, Copy, Default, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(super) enum Types {
+    /// Sets become arrays, verbatim strings become strings, and big numbers become integers.
+    #[default]
+    Simple,
+    /// Each type has its own JSON form.
+    Exact,
+}
+
+/// An array, set or map that is still being translated. For a map, both keys and values are
+/// counted.
 struct OpenContainer {
     is_map: bool,
+    /// The JSON that follows the last element.
+    end: &'static str,
     done: usize,
     all: usize,
 }
@@ -24,8 +39,10 @@ struct OpenContainer {
 /// Reads one reply and writes it.
 pub(super) async fn reply(
     link: &mut RespConnection,
+    types: Types,
     output: &mut Output<'_>,
 ) -> Result<(), ReadError> {
+    let is_exact = types == Types::Exact;
     let mut open = Vec::new();
     loop {
         let (kind, line) = link.line().await?;
@@ -37,18 +54,35 @@ pub(super) async fn reply(
             b':' if text.parse::<i64>().is_ok_and(|it| it.unsigned_abs() <= EXACT_MAX) => {
                 output.put(&text);
             }
+            b'(' if is_exact => output.put_named("big_number", &text),
             b':' | b'(' => output.put_named("integer", &text),
             b',' => output.put_named("double", &text),
             b'+' => output.put_named("status", &text),
             b'-' => output.put_named("error", &text),
             b'$' => string(link, length()?, 0, output).await?,
+            b'=' if is_exact => {
+                output.put(r#"{"verbatim":"#);
+                string(link, length()?, FORMAT_BYTES, output).await?;
+                output.put("}");
+            }
             b'=' => string(link, length()?, FORMAT_BYTES, output).await?,
+            b'~' if is_exact && length()? == 0 => output.put(r#"{"set":[]}"#),
             b'*' | b'~' if length()? == 0 => output.put("[]"),
             b'%' if length()? == 0 => output.put(r#"{"map":[]}"#),
             b'*' | b'~' | b'%' => {
                 let is_map = kind == b'%';
-                output.put(if is_map { r#"{"map":[["# } else { "[" });
-                open.push(OpenContainer { is_map, done: 0, all: length()? << u8::from(is_map) });
+                let (start, end) = match kind {
+                    b'%' => (r#"{"map":[["#, "]]}"),
+                    b'~' if is_exact => (r#"{"set":["#, "]}"),
+                    _ => ("[", "]"),
+                };
+                output.put(start);
+                open.push(OpenContainer {
+                    is_map,
+                    end,
+                    done: 0,
+                    all: length()? << u8::from(is_map),
+                });
                 continue;
             }
             _ => return Err(ReadError::Malformed),
@@ -61,7 +95,7 @@ pub(super) async fn reply(
                 output.put(if inner.is_map && inner.done % 2 == 0 { "],[" } else { "," });
                 break;
             }
-            output.put(if inner.is_map { "]]}" } else { "]" });
+            output.put(inner.end);
             open.pop();
         }
     }

@@ -78,3 +78,21 @@ fn a_large_write_and_its_large_reply_pass_through_a_full_pool() {
     let found = answer(&json!({"commands": [["GETSET", "k", value]]}), &reply).json();
     assert!(found["replies"][0] == value);
 }
+
+#[test]
+fn sets_verbatim_strings_and_big_numbers_keep_their_types_only_on_request() {
+    let reply = "*4\r\n~2\r\n:1\r\n~0\r\n=6\r\ntxt:hi\r\n(12\r\n%1\r\n:1\r\n~1\r\n:2\r\n";
+    assert_eq!(
+        answer(&json!({"commands": [["PING"]]}), reply).json()["replies"][0],
+        json!([[1, []], "hi", {"integer": "12"}, {"map": [[1, [2]]]}])
+    );
+    assert_eq!(
+        answer(&json!({"commands": [["PING"]], "types": "exact"}), reply).json()["replies"][0],
+        json!([
+            {"set": [1, {"set": []}]},
+            {"verbatim": "hi"},
+            {"big_number": "12"},
+            {"map": [[1, {"set": [2]}]]},
+        ])
+    );
+}

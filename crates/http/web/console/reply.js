@@ -1,5 +1,4 @@
-// Formats a Redis reply as `redis-cli -3` does, except that UTF-8 text is not escaped. The HTTP API
-// does not distinguish sets from arrays, or verbatim strings from other strings.
+// Formats a Redis reply as `redis-cli -3` does, except that UTF-8 text is not escaped.
 
 import { quoted } from "../bytes.js";
 import { counted } from "../format.js";
@@ -10,14 +9,23 @@ import { counted } from "../format.js";
 const ELEMENTS_MAX = 1000;
 const CHARACTERS_MAX = 20_000;
 
+/** The text for an empty container, by the mark that follows the numbers of its elements. */
+const EMPTY = { ")": "(empty array)", "~": "(empty set)", "#": "(empty hash)" };
+
+/** @param {string} report Its lines stay lines. */
+function shownReport(report) {
+  const text = report.replaceAll("\r\n", "\n").trimEnd();
+  return text.length > 10 * CHARACTERS_MAX ? `${text.slice(0, 10 * CHARACTERS_MAX)}…` : text;
+}
+
 /**
  * @param {Reply[]} elements
- * @param {string} mark
+ * @param {keyof typeof EMPTY} mark
  * @param {(element: Reply) => string} show
  * @param {{left: number}} budget
  */
 function numbered(elements, mark, show, budget) {
-  if (elements.length === 0) return mark === "#" ? "(empty hash)" : "(empty array)";
+  if (elements.length === 0) return EMPTY[mark];
   const width = String(elements.length).length;
   /** @type {string[]} */
   const lines = [];
@@ -39,7 +47,7 @@ function numbered(elements, mark, show, budget) {
 function isMultiline(reply) {
   const values = Array.isArray(reply)
     ? reply
-    : (reply?.map ?? []).map((/** @type {Reply[]} */ it) => it[1]);
+    : (reply?.set ?? (reply?.map ?? []).map((/** @type {Reply[]} */ it) => it[1]));
   return values.length > 1 || values.some(isMultiline);
 }
 
@@ -56,6 +64,10 @@ function shownWithin(reply, budget) {
   if (Array.isArray(reply)) return numbered(reply, ")", show, budget);
   if (typeof reply === "string" || "base64" in reply)
     return quoted(reply, budget.left === ELEMENTS_MAX ? CHARACTERS_MAX : 1000);
+  if ("set" in reply) return numbered(reply.set, "~", show, budget);
+  if ("big_number" in reply) return `(big number) ${reply.big_number}`;
+  if ("verbatim" in reply)
+    return typeof reply.verbatim === "string" ? shownReport(reply.verbatim) : show(reply.verbatim);
   const entry = (/** @type {Reply[]} */ [name, value]) =>
     `${show(name)} => ${isMultiline(value) ? "\n" : ""}${show(value)}`;
   if ("map" in reply) return numbered(reply.map, "#", entry, budget);
@@ -63,16 +75,5 @@ function shownWithin(reply, budget) {
   return kind === "status" ? String(value) : `(${kind}) ${value}`;
 }
 
-/**
- * @param {Reply} reply
- * @param {string} command The replies of some are reports, whose lines stay lines.
- */
-export function shownReply(reply, command) {
-  const isReport =
-    /^(INFO|LOLWUT|CLIENT (LIST|INFO)|CLUSTER (INFO|NODES)|MEMORY (DOCTOR|MALLOC-STATS)|LATENCY (DOCTOR|GRAPH))\b/i.test(
-      command,
-    );
-  if (!isReport || typeof reply !== "string") return shownWithin(reply, { left: ELEMENTS_MAX });
-  const text = reply.replaceAll("\r\n", "\n").trimEnd();
-  return text.length > 10 * CHARACTERS_MAX ? `${text.slice(0, 10 * CHARACTERS_MAX)}…` : text;
-}
+/** @param {Reply} reply */
+export const shownReply = (reply) => shownWithin(reply, { left: ELEMENTS_MAX });

@@ -50,7 +50,7 @@ export class Session {
     } else if (name === "UNWATCH" && args.length === 1) {
       this.watch = [];
     } else {
-      return (await run([args], { db: this.db }, cancel))[0];
+      return (await run([args], { db: this.db, types: "exact" }, cancel))[0];
     }
     return OK;
   }
@@ -85,7 +85,11 @@ export class Session {
     [this.queued, this.watch] = [null, []];
     if (name === "DISCARD") return OK;
     if (queued.length === 0) return [];
-    const replies = await run(queued, { db, transaction: true, watch }, cancel).catch((error) => {
+    const replies = await run(
+      queued,
+      { db, transaction: true, watch, types: "exact" },
+      cancel,
+    ).catch((error) => {
       if (isProblem(error, "precondition-failed")) return null;
       throw error;
     });
