@@ -18,9 +18,7 @@ export const closePages = () => Promise.all(browser.contexts().map((it) => it.cl
 
 /** @param {import("playwright-core").Route} route */
 function fromSource(route) {
-  const path = new URL(route.request().url()).pathname;
-  // A proxy may add a prefix.
-  const [, page, ...file] = path.slice(path.search(/\/(dashboard|drill)\//)).split("/");
+  const [, page, ...file] = new URL(route.request().url()).pathname.split("/");
   const crate = page === "drill" ? "app" : "http";
   return route.fulfill({ path: join(import.meta.dirname, "../../crates", crate, "web", ...file) });
 }
@@ -29,13 +27,13 @@ function fromSource(route) {
  * Opens `url` for the rest of `test`.
  *
  * Chromium logs each request that fails, however the page handles it. `failures` matches those that
- * the test causes on purpose. With `login`, the page starts with that user's session.
+ * the test causes on purpose.
  *
  * @param {import("node:test").TestContext} test
  * @param {string} url
- * @param {import("playwright-core").BrowserContextOptions & {failures?: RegExp, login?: {user: string, password: string}}} [options]
+ * @param {import("playwright-core").BrowserContextOptions & {failures?: RegExp}} [options]
  */
-export async function open(test, url, { failures, login, ...options } = {}) {
+export async function open(test, url, { failures, ...options } = {}) {
   const context = await browser.newContext({ viewport: { width: 1280, height: 800 }, ...options });
   context.setDefaultTimeout(PATIENCE_MS);
   if (process.env.QUORATE_TEST_UNBUILT)
@@ -57,10 +55,6 @@ export async function open(test, url, { failures, login, ...options } = {}) {
     await context.close();
     assert.deepEqual(faults, []);
   });
-  if (login) {
-    const response = await context.request.post(new URL("session", url).href, { data: login });
-    assert.equal(response.status(), 204);
-  }
   await page.goto(url);
   return page;
 }

@@ -24,7 +24,12 @@ await node.run(
  * @param {string} username
  */
 const openAs = (t, username, password = username) =>
-  open(t, node.url, { login: { user: username, password }, failures: /status of 403/ });
+  open(t, node.url, { httpCredentials: { username, password }, failures: /status of 403/ });
+
+test("without a password there is no page", async () => {
+  const answer = await fetch(node.url, { headers: { accept: "text/html,application/xhtml+xml" } });
+  assert.equal(answer.status, 401);
+});
 
 test("a user without rights is told so in every view, and sees no data", async (t) => {
   const page = await openAs(t, "nobody");
@@ -107,7 +112,7 @@ test("an administrator sees users without their passwords, refusals and backups"
   await checkLooks(page, "backups");
   const [download] = await Promise.all([
     page.waitForEvent("download"),
-    click(page, "Download a backup"),
+    page.getByRole("link", { name: "Download a backup" }).click(),
   ]);
   assert.match(download.suggestedFilename(), /^quorate-[\d-]{10}\.qbk$/);
   execFileSync(String(process.env.QUORATE_TEST_BINARY), [

@@ -6,8 +6,6 @@
 //!
 //! The gateway has no WebSocket transport, because none of the tested clients uses it.
 
-mod sessions;
-
 use std::cell::RefCell;
 use std::future::poll_fn;
 use std::pin::{Pin, pin};
@@ -66,10 +64,6 @@ pub async fn serve(
     read_body: impl AsyncFnOnce(usize) -> Result<Bytes, Status>,
     respond: oneshot::Sender<Response>,
 ) {
-    if head.uri.path() == sessions::PATH {
-        drop(respond.send(sessions::answer(&server, &head, read_body).await));
-        return;
-    }
     let peer = Rc::new(Peer::new(origin));
     let (chunks, rest) = mpsc::channel(1);
     let exchange = Exchange {

@@ -6,9 +6,6 @@
 //! verify a token without storing it, and removing the password invalidates the token. A
 //! single-member cluster without a secret uses a random key, because the password hash alone would
 //! otherwise be enough to forge a token.
-//!
-//! The dashboard's sessions use the same tokens with a derived key, so neither kind of token can be
-//! used as the other.
 
 use std::cell::{Cell, OnceCell};
 use std::sync::Arc;
@@ -25,13 +22,6 @@ use crate::server::Options;
 /// each use. Version 0.3 issues tokens that last an hour, and also reads this field.
 const NEVER: [u8; 8] = u64::MAX.to_be_bytes();
 const MAC_BYTES: usize = 32;
-
-/// The interface for which a token is valid.
-#[derive(Clone, Copy)]
-enum Audience {
-    Etcd,
-    Dashboard,
-}
 
 /// Issues and verifies tokens.
 pub(crate) struct Tokens {
@@ -74,77 +64,31 @@ impl Tokens {
     /// Issues a token if the password is correct.
     pub(crate) fn token(&self, users: &Users, (name, password): (&str, &str)) -> Option<String> {
         let name = self.logins.meant(users, name.as_bytes(), password.as_bytes());
-        self.issue(Audience::Etcd, users, (name, password), NEVER)
-    }
-
-    /// Issues the token of a dashboard session if the password is correct. Unlike a tool, a person
-    /// must name an existing user.
-    pub(crate) fn session(
-        &self,
-        users: &Users,
-        (name, password): (&str, &str),
-        end_ms: u64,
-    ) -> Option<String> {
-        self.issue(Audience::Dashboard, users, (name.as_bytes(), password), end_ms.to_be_bytes())
-    }
-
-    fn issue(
-        &self,
-        audience: Audience,
-        users: &Users,
-        (name, password): (&[u8], &str),
-        end: [u8; 8],
-    ) -> Option<String> {
         let given = digest(password.as_bytes());
         let way = self.logins.ways(users, name).into_iter().find(|way| way.admits(&given))?;
-        let mac = mac(audience, self.keys().first()?, end, &way).finalize().into_bytes();
-        Some(BASE64_URL_SAFE_NO_PAD.encode([&end, &*mac, name].concat()))
+        let mac = mac(self.keys().first()?, NEVER, &way).finalize().into_bytes();
+        Some(BASE64_URL_SAFE_NO_PAD.encode([&NEVER, &*mac, name].concat()))
     }
 
     /// Verifies `token`, and returns its user if the token is valid.
     pub(crate) fn user_of(&self, users: &Users, token: &[u8], now_ms: u64) -> Option<Caller> {
         let token = token.strip_prefix(b"Bearer ").unwrap_or(token);
-        self.verify(Audience::Etcd, users, token, now_ms)
-    }
-
-    /// Verifies the token of a dashboard session, and returns its user if the token is valid.
-    pub(crate) fn user_of_session(
-        &self,
-        users: &Users,
-        token: &[u8],
-        now_ms: u64,
-    ) -> Option<Caller> {
-        self.verify(Audience::Dashboard, users, token, now_ms)
-    }
-
-    fn verify(
-        &self,
-        audience: Audience,
-        users: &Users,
-        token: &[u8],
-        now_ms: u64,
-    ) -> Option<Caller> {
         let token = BASE64_URL_SAFE_NO_PAD.decode(token).ok()?;
         let (end, rest) = token.split_first_chunk()?;
         let (given, name) = rest.split_at_checked(MAC_BYTES)?;
         let fits = |way: &AcceptedLogin<'_>| {
-            self.keys().iter().any(|key| mac(audience, key, *end, way).verify_slice(given).is_ok())
+            self.keys().iter().any(|key| mac(key, *end, way).verify_slice(given).is_ok())
         };
         let way = self.logins.ways(users, name).into_iter().find(fits)?;
         (now_ms < u64::from_be_bytes(*end)).then_some(way.caller)
     }
 }
 
-fn mac(audience: Audience, key: &[u8], end: [u8; 8], way: &AcceptedLogin<'_>) -> Hmac<Sha256> {
+fn mac(key: &[u8], end: [u8; 8], way: &AcceptedLogin<'_>) -> Hmac<Sha256> {
     // Include the user's creation revision, so that a recreated user rejects old tokens.
     let born = if let Caller::Known(known, _) = &way.caller { known.born } else { 0 };
     let digest = way.digest.unwrap_or_default().as_bytes();
-    let keyed = |key: &[u8]| Hmac::<Sha256>::new_from_slice(key).expect("HMAC takes any key");
-    let mut mac = keyed(key);
-    if let Audience::Dashboard = audience {
-        mac.update(b"quorate session 1");
-        mac = keyed(&mac.finalize().into_bytes());
-    }
+    let mut mac = Hmac::<Sha256>::new_from_slice(key).expect("HMAC takes any key");
     for part in [&end, &born.to_be_bytes(), digest, b":", &way.caller.name()] {
         mac.update(part);
     }
@@ -195,33 +139,10 @@ mod tests {
     }
 
     #[test]
-    fn a_session_ends_at_its_expiry_or_with_its_password_or_user() {
-        let (logins, users) = (logins(&["key"]), ann("on >one >two", 7));
-        assert_eq!(logins.session(&users, ("nobody", "file"), 100), None);
-        let token = logins.session(&users, ("ann", "two"), 100).unwrap();
-        let user = |users: &Users, now_ms| logins.user_of_session(users, token.as_bytes(), now_ms);
-        assert_eq!(user(&users, 99).unwrap().name(), "ann");
-        assert!(user(&users, 100).is_none());
-        for changed in [ann("on >one", 7), ann("off >two", 7), ann("on >two", 8)] {
-            assert!(user(&changed, 0).is_none());
-        }
-    }
-
-    #[test]
-    fn sessions_and_etcd_tokens_are_not_interchangeable() {
-        let (logins, users) = (logins(&["key"]), ann("on >one", 7));
-        let session = logins.session(&users, ("ann", "one"), u64::MAX).unwrap();
-        let token = logins.token(&users, ("ann", "one")).unwrap();
-        assert!(logins.user_of(&users, session.as_bytes(), 0).is_none());
-        assert!(logins.user_of_session(&users, token.as_bytes(), 0).is_none());
-    }
-
-    #[test]
     fn a_token_from_an_older_version_still_expires() {
         let (logins, users, end) = (logins(&["key"]), Users::default(), YEAR_MS.to_be_bytes());
-        let mac = mac(Audience::Etcd, b"key", end, &logins.logins.ways(&users, DEFAULT_USER)[0])
-            .finalize()
-            .into_bytes();
+        let mac =
+            mac(b"key", end, &logins.logins.ways(&users, DEFAULT_USER)[0]).finalize().into_bytes();
         let token = BASE64_URL_SAFE_NO_PAD.encode([&end, &*mac, DEFAULT_USER].concat());
         assert!(logins.user_of(&users, token.as_bytes(), YEAR_MS - 1).is_some());
         assert!(logins.user_of(&users, token.as_bytes(), YEAR_MS).is_none());

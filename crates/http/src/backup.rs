@@ -6,7 +6,7 @@ use std::task::{Context, Poll};
 
 use axum::Router;
 use axum::body::Body;
-use axum::http::{HeaderName, HeaderValue, StatusCode, Uri, header};
+use axum::http::{HeaderName, HeaderValue, Uri, header};
 use axum::response::Response;
 use axum::routing::get;
 use bytes::Bytes;
@@ -20,9 +20,9 @@ use crate::{answer, query};
 /// The path of the backup endpoint.
 pub(crate) const PATH: &str = "/v1/backup";
 
-/// Returns the routes of the backup endpoint.
+/// Returns the route of the backup endpoint.
 pub(crate) fn routes() -> Router<Arc<Client>> {
-    Router::new().route(PATH, get(back_up)).route("/v1/backup/check", get(check))
+    Router::new().route(PATH, get(back_up))
 }
 
 /// The header with the log index at which the backup was taken.
@@ -37,13 +37,6 @@ async fn back_up(RequestClient(client): RequestClient, uri: Uri) -> Result<Respo
     headers.insert(INDEX, HeaderValue::from(index));
     headers.insert(header::CACHE_CONTROL, HeaderValue::from_static("no-store"));
     Ok(response)
-}
-
-/// Reports whether a backup would be refused. A page cannot see the response to a download.
-async fn check(RequestClient(client): RequestClient, uri: Uri) -> Result<Response, Problem> {
-    query::none(&uri)?;
-    client.may_back_up().await?;
-    Ok(answer::empty(StatusCode::NO_CONTENT))
 }
 
 /// A body that is produced while it is read. After an error the connection is closed, so that the

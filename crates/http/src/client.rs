@@ -181,11 +181,6 @@ impl Client {
         RequestClient(Arc::new(Self { caller, peer: Arc::clone(peer), ..Self::clone(shared) }))
     }
 
-    /// Returns the name of the request's user.
-    pub(crate) fn user_name(&self) -> Bytes {
-        self.caller.name()
-    }
-
     fn actor(&self) -> Actor {
         self.peer.actor(Some(self.caller.name()))
     }
@@ -438,13 +433,6 @@ impl Client {
         let backup = self.handle.back_up(consistency).await;
         record.end(backup.as_ref().map_or_else(Outcome::of_error, |_| Outcome::Ok));
         Ok(backup?)
-    }
-
-    /// Checks that [`Self::back_up`] would be permitted, and that the cluster has a quorum.
-    pub(crate) async fn may_back_up(&self) -> Result<(), Problem> {
-        self.check(rights::check_backup)?;
-        self.handle.catch_up().await?;
-        self.check(rights::check_backup).map(drop)
     }
 
     /// Returns the node's status without a permission check, for health checks.

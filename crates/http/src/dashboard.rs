@@ -6,8 +6,7 @@
 use std::future::ready;
 
 use axum::Router;
-use axum::http::request::Parts;
-use axum::http::{HeaderMap, HeaderValue, Method, header};
+use axum::http::{HeaderMap, HeaderValue, header};
 use axum::response::Response;
 use axum::routing::get;
 
@@ -91,7 +90,6 @@ const FILES: &[(&str, &str)] = files![
     "queues/libraries.js",
     "queues/list.js",
     "queues/readers.js",
-    "session.js",
     "settings.js",
     "slowlog.js",
     "totals.js",
@@ -115,24 +113,8 @@ const FILES: &[(&str, &str)] = files![
 ];
 
 /// Returns the dashboard's HTML page if the request for `/` comes from a browser.
-fn page_for(headers: &HeaderMap) -> Option<Response> {
+pub(crate) fn page_for(headers: &HeaderMap) -> Option<Response> {
     is_navigation(headers).then(|| file("index.html", include_str!("../web/index.html")))
-}
-
-/// Returns the static file that a request asks for. These files contain no data, and are served
-/// without authentication, because they include the login page.
-pub(crate) fn static_file(head: &Parts) -> Option<Response> {
-    if !matches!(head.method, Method::GET | Method::HEAD) {
-        return None;
-    }
-    let path = head.uri.path();
-    if path == "/" {
-        let mut page = page_for(&head.headers)?;
-        page.headers_mut().insert(header::VARY, HeaderValue::from_static("accept"));
-        return Some(page);
-    }
-    path.strip_prefix("/dashboard/")?;
-    FILES.iter().find(|it| it.0 == path).map(|(path, content)| file(path, content))
 }
 
 /// True if a browser asks for something to show in a window or a frame.
@@ -144,8 +126,7 @@ pub(crate) fn is_navigation(headers: &HeaderMap) -> bool {
     accepted.contains("text/html") && accepted.contains("application/xhtml+xml")
 }
 
-/// One route for each file, so that other methods receive status 405. A wildcard would hide a
-/// huffleraft store named "dashboard".
+/// One route for each file. A wildcard would hide a huffleraft store named "dashboard".
 pub(crate) fn routes<S: Clone + Send + Sync + 'static>() -> Router<S> {
     FILES.iter().fold(Router::new(), |router, &(path, content)| {
         router.route(path, get(move || ready(file(path, content))))

@@ -14,7 +14,6 @@ use crate::error::{Problem, ProblemKind};
 use crate::health::{LIVENESS_PATHS, Probe, READINESS_PATHS};
 use crate::options::Options;
 use crate::peer::Peer;
-use crate::session::SessionUser;
 
 pub(crate) use login::CHALLENGE;
 
@@ -49,19 +48,8 @@ impl Guard {
             .then_some(Probe)
     }
 
-    /// True if the request has a valid session, or needs no credentials.
-    pub(crate) fn is_known(&self, head: &Parts) -> bool {
-        head.extensions.get::<SessionUser>().is_some() || !self.login.is_needed()
-    }
-
-    /// Records in the audit log that a login as `user` has failed.
-    pub(crate) fn note_wrong_password(&self, user: &[u8], peer: &Peer) {
-        self.login.note_wrong_password(user, peer);
-    }
-
-    /// Runs all checks except authentication: for the login page, and for requests that another
-    /// front-end answers.
-    pub(crate) fn check_without_login(&self, head: &Parts) -> Result<(), Problem> {
+    /// The checks for a request that another front-end answers: all except the login.
+    pub(crate) fn check_mounted(&self, head: &Parts) -> Result<(), Problem> {
         let authority = authority::of(head)?;
         self.hosts.check(authority.as_ref())?;
         check_page(head, authority.as_ref())
@@ -120,7 +108,7 @@ impl Guard {
         } else if probe.is_some() {
             Caller::Free(AclVersion::TRUSTED)
         } else {
-            self.login.check(head, peer)?
+            self.login.check(&head.headers, peer)?
         };
         check_page(head, authority.as_ref())?;
         Ok(caller)

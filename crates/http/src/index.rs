@@ -5,14 +5,14 @@ use std::future::{Ready, ready};
 use std::sync::Arc;
 
 use axum::Router;
-use axum::http::{HeaderValue, Method, Uri, header};
+use axum::http::{HeaderMap, HeaderValue, Method, Uri, header};
 use axum::response::Response;
 use axum::routing::get;
 use serde_json::json;
 
-use crate::answer;
 use crate::client::{Client, RequestClient};
 use crate::error::{Problem, ProblemKind};
+use crate::{answer, dashboard};
 
 /// The reference for users. Problems point to its sections.
 pub(crate) const REFERENCE: &str = include_str!("../HTTP.md");
@@ -32,9 +32,13 @@ pub(crate) fn routes() -> Router<Arc<Client>> {
         .route("/v1/{*rest}", axum::routing::any(no_such_path))
 }
 
-/// Serves programs. Browsers receive the dashboard before their request is routed.
-fn index(RequestClient(client): RequestClient) -> Ready<Result<Response, Problem>> {
-    ready(links(&client).map(|mut response| {
+#[expect(clippy::needless_pass_by_value, reason = "what the router hands to a handler")]
+fn index(
+    RequestClient(client): RequestClient,
+    headers: HeaderMap,
+) -> Ready<Result<Response, Problem>> {
+    let response = dashboard::page_for(&headers).map_or_else(|| links(&client), Ok);
+    ready(response.map(|mut response| {
         response.headers_mut().insert(header::VARY, HeaderValue::from_static("accept"));
         response
     }))

@@ -49,7 +49,6 @@ mod query;
 mod quotas;
 mod rights;
 mod server;
-mod session;
 pub mod settings;
 mod shards;
 mod status;

@@ -28,10 +28,9 @@ use crate::guard::Guard;
 use crate::mount::Mount;
 use crate::options::Options;
 use crate::peer::Peer;
-use crate::session::cookie::{self, Challenge};
 use crate::{
     backup, cluster, commands, dashboard, doctor, events, health, history, index, keys, log,
-    metrics, plan, session, settings, v1, versioned,
+    metrics, plan, settings, v1, versioned,
 };
 
 /// The capacity of the queue of denials for ACL LOG.
@@ -39,9 +38,9 @@ const DENIALS_MAX: usize = 128;
 
 /// Answers HTTP requests for one node; shared by all of its connections.
 pub struct Server {
-    pub(crate) guard: Guard,
+    guard: Guard,
     router: Router,
-    pub(crate) mount: Option<Mount>,
+    mount: Option<Mount>,
     pub(crate) client: Arc<Client>,
     pub(crate) buffers: Pool,
     pub(crate) time: Option<TimeLimits>,
@@ -165,7 +164,10 @@ impl Server {
                 "This port serves only /metrics, /health, /livez and /readyz.",
             )),
         };
-        closing(self.dressed(answer.unwrap_or_else(IntoResponse::into_response)))
+        let mut response = self.dressed(answer.unwrap_or_else(IntoResponse::into_response));
+        // Otherwise unauthenticated clients could hold all of the node's connections.
+        response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
+        response
     }
 
     /// Adds the headers that every response has, and counts the response.
@@ -186,7 +188,7 @@ impl Server {
     }
 
     async fn mounted(&self, mount: &Mount, peer: &Arc<Peer>, request: (Parts, Body)) -> Response {
-        let answer = match self.guard.check_without_login(&request.0) {
+        let answer = match self.guard.check_mounted(&request.0) {
             Ok(()) => mount.answer(peer, request).await,
             Err(problem) => {
                 Err(problem.with_header(header::CONNECTION, HeaderValue::from_static("close")))
@@ -201,18 +203,13 @@ impl Server {
             // Box the future, so that it does not enlarge the future of other requests.
             return Box::pin(self.mounted(mount, peer, (head, body))).await;
         }
-        cookie::adopt(&mut head);
-        if session::is_change(&head) {
-            let changed = Box::pin(self.change_session(peer, (head, body))).await;
-            return closing(changed.unwrap_or_else(IntoResponse::into_response));
-        }
-        if let Some(file) = dashboard::static_file(&head) {
-            return Box::pin(self.public(peer, head, file)).await;
-        }
-        let challenge = Challenge::of(&head);
         let probe = self.guard.probe(&head, peer);
-        let checked = self.authenticate(peer, &mut head, probe).await;
-        let has_session = session::token(&head.headers).is_some();
+        let checked = if let Some(checked) = self.guard.try_check(&head, peer, probe) {
+            checked
+        } else {
+            Box::pin(self.client.catch_up_for_login()).await;
+            self.guard.check(&head, peer, probe)
+        };
         let is_stranger = probe.is_some() || self.guard.is_stranger(&head, &checked);
         let mut response = match checked {
             Ok(caller) => {
@@ -238,46 +235,12 @@ impl Server {
             }
             Err(problem) => problem.into_response(),
         };
-        challenge.apply(&mut response);
-        if has_session {
-            // A cookie, unlike a password, does not stop a proxy from caching the response.
-            let no_store = HeaderValue::from_static("no-store");
-            response.headers_mut().entry(header::CACHE_CONTROL).or_insert(no_store);
+        if is_stranger {
+            // Otherwise unauthenticated clients could hold all of the node's connections.
+            response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
         }
-        if is_stranger { closing(response) } else { response }
+        response
     }
-
-    /// Runs the guards. If the credentials are unknown, catches up and tries once more.
-    async fn authenticate(
-        &self,
-        peer: &Arc<Peer>,
-        head: &mut Parts,
-        probe: Option<health::Probe>,
-    ) -> Result<Caller, Problem> {
-        self.verify_session(head, peer).await?;
-        if let Some(checked) = self.guard.try_check(head, peer, probe) {
-            return checked;
-        }
-        Box::pin(self.client.catch_up_for_login()).await;
-        self.verify_session(head, peer).await?;
-        self.guard.check(head, peer, probe)
-    }
-
-    /// Serves a static `file` of the dashboard, with or without a login.
-    async fn public(&self, peer: &Arc<Peer>, mut head: Parts, file: Response) -> Response {
-        let checked = self.guard.check_without_login(&head);
-        let response = checked.map_or_else(IntoResponse::into_response, |()| file);
-        // The session only decides whether the connection stays open.
-        drop(self.verify_session(&mut head, peer).await);
-        if self.guard.is_known(&head) { response } else { closing(response) }
-    }
-}
-
-/// Closes the connection after `response`. Otherwise unauthenticated clients could hold all of the
-/// node's connections.
-fn closing(mut response: Response) -> Response {
-    response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
-    response
 }
 
 /// Adds the browser security headers. A page keeps its own content security policy.
@@ -304,7 +267,6 @@ fn routes() -> Router<Arc<Client>> {
     Router::new()
         .merge(index::routes())
         .merge(dashboard::routes())
-        .merge(session::routes())
         .merge(v1::routes())
         .merge(commands::routes())
         .merge(keys::routes())

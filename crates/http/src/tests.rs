@@ -19,6 +19,5 @@ mod pipe;
 mod query;
 mod raftkv;
 mod rights;
-mod session;
 mod wire;
 mod world;

@@ -124,8 +124,6 @@ import { percentEncoded } from "./bytes.js";
 
 /** How long a read may take. The node's own limits are shorter, so it is paused or cut off then. */
 const PATIENCE_MS = 15_000;
-/** With this header, a refusal does not make the browser prompt for a password. */
-const HEADERS = { "x-requested-with": "quorate-dashboard" };
 const SILENCE = "The node is not responding.";
 
 /** An error of the API, or the lack of an answer. */
@@ -155,7 +153,7 @@ export const isProblem = (error, ...kinds) =>
 export const reasonOf = (error) => error.message.replace(/^Nothing was changed[:.] |^NOPERM /, "");
 
 /**
- * Whether a retry would only fill the audit log.
+ * Whether a retry would only fill the audit log, or make the browser ask for the password.
  *
  * @param {unknown} error
  */
@@ -172,7 +170,7 @@ async function request(path, options, silence) {
   let response;
   let body;
   try {
-    response = await fetch(url, { cache: "no-store", headers: HEADERS, ...options });
+    response = await fetch(url, { cache: "no-store", ...options });
     body = await response.text();
   } catch {
     throw new Problem("unreachable", silence);
@@ -181,12 +179,7 @@ async function request(path, options, silence) {
   if (response.ok) return type.includes("json") ? JSON.parse(body) : null;
   if (type.startsWith("application/problem+json")) {
     const problem = JSON.parse(body);
-    // Except after a failed login, the node's advice is meant for scripts.
-    const isLoggedOut = response.status === 401 && path !== "session";
-    const detail = isLoggedOut
-      ? "Your session has ended, or your permissions have changed."
-      : problem.detail;
-    throw new Problem(problem.type.split("#")[1], detail);
+    throw new Problem(problem.type.split("#")[1], problem.detail);
   }
   if (response.status === 414 || response.status === 431) {
     throw new Problem("key-too-long", "This key is too long for a URL. Use the console instead.");

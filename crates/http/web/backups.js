@@ -2,9 +2,8 @@
 // offers a backup for download.
 
 import { get } from "./api.js";
-import { tell } from "./dialog.js";
 import { count, duration, NONE, size, time } from "./format.js";
-import { Card, Empty, Failure, Heading, loaded } from "./parts.js";
+import { Card, Empty, Heading, loaded } from "./parts.js";
 import { Poll } from "./poll.js";
 import { html } from "./view.js";
 
@@ -71,28 +70,15 @@ const status = ({ id, backup }) =>
         <${Empty}>${id} has no backup schedule. To configure one, start the nodes with <code>--backup-to</code> and <code>--backup-every</code>.<//>
       <//>`;
 
-/**
- * Downloads through a link, because a backup may not fit into the browser's memory. The page cannot
- * see the response to a link, so it first checks for a refusal.
- */
-async function download() {
-  try {
-    await get("v1/backup/check");
-    const name = `quorate-${new Date().toLocaleDateString("sv")}.qbk`;
-    Object.assign(document.createElement("a"), { href: "v1/backup", download: name }).click();
-  } catch (error) {
-    tell("The backup was not downloaded", html`<${Failure} error=${error} />`);
-  }
-}
-
 export function Backups() {
   const show = (/** @type {import("./poll.js").Polled<NodeStatus>} */ it) => loaded(it, status);
+  // A link, because the browser then writes to the disk, and a backup may not fit into its memory.
   return html`
     <${Heading} title="Backups" />
     <${Poll} load=${() => get("v1/node")} every=${2000}>${show}<//>
-    <${Card} title="On-demand backup" tools=${html`<button type="button" onClick=${download}>Download a backup</button>`}>
+    <${Card} title="On-demand backup">
       <p class="body">
-        A backup contains all keys and users, so it requires the ACL permissions <code>+sync %R~*</code>.${" "}
+        <a href="v1/backup" download="quorate-${new Date().toLocaleDateString("sv")}.qbk">Download a backup</a> of all keys and users. This requires the ACL permissions <code>+sync %R~*</code>.${" "}
         Check the integrity of the downloaded file with <code>quorate backup verify</code>.
       </p>
     <//>`;

@@ -1,9 +1,8 @@
-//! Authenticates a request by HTTP Basic credentials, by a bearer token that contains the user's
-//! password, or by a session. Without any of these, the client certificate can identify the user.
+//! Authenticates a request by HTTP Basic credentials, or by a bearer token that contains the user's
+//! password. If the request has neither, the client certificate can identify the user.
 
 use std::sync::Arc;
 
-use axum::http::request::Parts;
 use axum::http::{HeaderMap, HeaderValue, header};
 use base64::prelude::{BASE64_STANDARD_NO_PAD, Engine as _};
 use quorate_api::acl::{Authenticator, Caller, Users};
@@ -13,7 +12,6 @@ use tokio::sync::watch;
 use crate::error::{Problem, ProblemKind};
 use crate::options::Options;
 use crate::peer::Peer;
-use crate::session::{SessionUser, cookie};
 
 /// The HTTP Basic authentication challenge (RFC 7617).
 pub(crate) const CHALLENGE: &str = "Basic realm=\"quorate\", charset=\"UTF-8\"";
@@ -28,13 +26,8 @@ pub(super) struct Login {
 
 enum Credentials {
     Nothing,
-    Basic {
-        user: Vec<u8>,
-        password: Vec<u8>,
-    },
+    Basic { user: Vec<u8>, password: Vec<u8> },
     Bearer(Vec<u8>),
-    /// A token, which was verified if the request has a [`SessionUser`].
-    Session,
 }
 
 impl Login {
@@ -66,8 +59,8 @@ impl Login {
     ///
     /// # Errors
     /// The credentials are missing or invalid.
-    pub(super) fn check(&self, head: &Parts, peer: &Peer) -> Result<Caller, Problem> {
-        let given = head.headers.get(header::AUTHORIZATION).map_or(Credentials::Nothing, given);
+    pub(super) fn check(&self, headers: &HeaderMap, peer: &Peer) -> Result<Caller, Problem> {
+        let given = headers.get(header::AUTHORIZATION).map_or(Credentials::Nothing, given);
         let users = self.users();
         let found = match &given {
             Credentials::Nothing => self.logins.unasked(&users, &peer.certified_names),
@@ -75,7 +68,6 @@ impl Login {
                 self.logins.named(&users, self.logins.meant(&users, user, password), password)
             }
             Credentials::Bearer(password) => self.logins.bearer(&users, password),
-            Credentials::Session => head.extensions.get().map(|SessionUser(it)| it.clone()),
         };
         found.ok_or_else(|| {
             let detail = "This node requires a valid user name and password. Send them with HTTP \
@@ -90,31 +82,23 @@ impl Login {
         let given = headers.get(header::AUTHORIZATION).map_or(Credentials::Nothing, given);
         let users = self.users();
         let names = &peer.certified_names;
-        let record = match (&given, users.certified(names)) {
-            (Credentials::Basic { user, .. }, _) => return self.note_wrong_password(user, peer),
-            (Credentials::Bearer(_), _) => Record::new(Category::Login, "bearer"),
-            (Credentials::Session, _) => Record::new(Category::Login, "token"),
+        let (record, user) = match (&given, users.certified(names)) {
+            (Credentials::Basic { user, .. }, _) => {
+                (Record::new(Category::Login, "password"), users.existing_name(user))
+            }
+            (Credentials::Bearer(_), _) => (Record::new(Category::Login, "bearer"), None),
             (Credentials::Nothing, Err(why)) if !names.is_empty() => {
-                Record::of_certificate(names, why)
+                (Record::of_certificate(names, why), None)
             }
             // Many clients send credentials only after a challenge, so this is not audited.
             (Credentials::Nothing, _) => return,
         };
-        self.audit.note(Outcome::Failed, || record.by(peer.actor(None)));
-    }
-
-    /// Records a failed login. An unknown name is omitted, because it may be a mistyped password.
-    pub(super) fn note_wrong_password(&self, user: &[u8], peer: &Peer) {
-        let actor = || peer.actor(self.users().existing_name(user));
-        self.audit.note(Outcome::Failed, || Record::new(Category::Login, "password").by(actor()));
+        self.audit.note(Outcome::Failed, || record.by(peer.actor(user)));
     }
 }
 
 /// Parses an `Authorization` header. An unsupported or malformed value counts as absent.
 fn given(value: &HeaderValue) -> Credentials {
-    if value.as_bytes().starts_with(cookie::SCHEME.as_bytes()) {
-        return Credentials::Session;
-    }
     let parts = value.to_str().ok().and_then(|text| text.split_once(' '));
     let Some((scheme, rest)) = parts else { return Credentials::Nothing };
     let rest = rest.trim();

@@ -88,8 +88,7 @@ fn a_user_without_permissions_is_denied_every_route_and_changes_nothing() {
     let mut seen = 0;
     for (path, methods) in document["paths"].as_object().unwrap() {
         for method in ["get", "put", "post", "delete"] {
-            if methods.get(method).is_none() || FREE.contains(&path.as_str()) || path == "/session"
-            {
+            if methods.get(method).is_none() || FREE.contains(&path.as_str()) {
                 continue;
             }
             let real =
