@@ -126,7 +126,13 @@ struct Stream {
 impl Stream {
     fn ask(&self) -> EventsFuture {
         let (client, place) = (Arc::clone(&self.client), self.place);
-        Box::pin(async move { client.ask(AdminRequest::Events { after: Some(place) }).await })
+        Box::pin(async move {
+            let request = AdminRequest::Events { after: Some(place) };
+            let reply = client.ask(request.clone()).await?;
+            // The user may have lost the permission during the wait.
+            client.may_ask(&request)?;
+            Ok(reply)
+        })
     }
 
     /// Advances the position, and encodes `events`, or a keepalive if there are none.

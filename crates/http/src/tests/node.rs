@@ -39,7 +39,7 @@ pub(super) struct FakeNode {
     pub(super) events: Vec<Event>,
     /// The parts of a backup.
     pub(super) backup: Vec<Result<Bytes, Error>>,
-    /// Called when the node has to catch up.
+    /// Called when the node has to catch up, or a stream waits for events.
     pub(super) catch_up: Box<dyn Fn()>,
     pub(super) held: Vec<Request>,
 }
@@ -195,6 +195,7 @@ impl FakeNode {
                 data: "SET k v".to_owned(),
             },
             AdminRequest::Events { after } => {
+                (self.catch_up)();
                 let place = after.unwrap_or(EventPlace { run: 0xab, number: 1 });
                 let events = std::mem::take(&mut self.events);
                 if self.fails_when_told {

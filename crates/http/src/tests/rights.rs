@@ -235,6 +235,19 @@ fn resuming_an_event_stream_also_requires_permission() {
 }
 
 #[test]
+fn an_event_stream_sends_nothing_after_its_user_has_lost_the_permission() {
+    let (change, known) = watch::channel(users(&[("ann", "on >pw +info")]));
+    let mut world = world_with(known);
+    world.node.catch_up = Box::new(move || change.send(users(&[])).unwrap());
+    let (kind, member, text) = (quorate_api::EventKind::MemberAdded, "n4".into(), "added".into());
+    let event =
+        quorate_api::Event { number: 2, wall_ms: 5, index: 7, kind, member, text, shards: vec![] };
+    world.node.events = vec![event];
+    let answer = world.send("GET /v1/events?after=ab-1", &[ANN], b"");
+    assert_eq!(answer.text(), "retry: 1000\n\n");
+}
+
+#[test]
 fn backups_and_event_streams_need_only_their_own_permissions() {
     let status = |rules, line| world(rules).send(line, &[ANN], b"").status;
     assert_eq!(status("+sync %R~*", "HEAD /v1/backup"), 200);
