@@ -220,6 +220,9 @@ fn a_push_that_ends_beyond_the_ceiling_serves_its_blocked_clients_before_a_later
     ] {
         for engine in ENGINES {
             let (mut sim, [leader, follower]) = limited(engine);
+            // By default, the network delays a few messages, and a pop may overtake a slow node.
+            let latency = Duration::from_micros(500);
+            sim.world.wire().set_distance(sim.host(leader), sim.host(follower), latency);
             assert_eq!(sim.ask(leader, &["XGROUP", "CREATE", "s", "g", "$", "MKSTREAM"]).0, ok());
             assert_eq!(sim.ask(leader, &["SET", "filler", &large[..5 << 20]]).0, ok());
             let waiting = sim.begin(follower, &[&Vec::from_iter(waits.split(' '))]);
@@ -227,9 +230,9 @@ fn a_push_that_ends_beyond_the_ceiling_serves_its_blocked_clients_before_a_later
             let replies = send(&mut sim, leader, pushes.iter().cloned().chain([pop.to_owned()]));
             let [.., pushed, popped] = &replies[..] else { panic!("{replies:?}") };
             assert!(!matches!(pushed, Frame::Error(_)), "{engine:?}, {waits}: {pushed:?}");
+            assert!(matches!(popped, Frame::Nil | Frame::Int(0)), "{engine:?}, {pop}: {popped:?}");
             let got = &sim.answers(waiting)[0].0;
             assert!(format!("{got:?}").contains(&format!("{:?}", bulk("job"))), "{waits}: {got:?}");
-            assert!(matches!(popped, Frame::Nil | Frame::Int(0)), "{engine:?}, {pop}: {popped:?}");
         }
     }
 }

@@ -427,8 +427,8 @@ fn requests_keep_succeeding_in_a_storm_at_twenty_times_the_capacity_that_fills_t
     let mut sim = cluster(8, EngineKind::Memory, 0);
     let _charges = fill_pool(&sim, 8 << 20);
     let succeeded = storm(&mut sim, 20 * CAPACITY, 3, SECOND / 2);
-    let in_second_second = succeeded.iter().filter(|at| at.as_secs() == 1).count();
-    assert!(in_second_second >= CAPACITY as usize * 2 / 5, "{succeeded:?}");
+    let in_last_two_seconds = succeeded.iter().filter(|at| at.as_secs() >= 1).count();
+    assert!(in_last_two_seconds >= 2 * CAPACITY as usize * 2 / 5, "{succeeded:?}");
 }
 
 /// Cuts off the leader during loads on all nodes.

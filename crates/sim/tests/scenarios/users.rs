@@ -154,8 +154,8 @@ fn an_idle_connection_from_an_outage_keeps_its_access_when_a_password_is_set_lat
     assert_eq!(sim.ask(1, &["SET", "secret", "v"]).0, ok());
     (2..=3).for_each(|number| sim.stop(number, KillMode::Process));
     sim.run_for(Duration::from_secs(3));
-    let idle = sim.begin_in_parts(1, &[&["PING"], GET], Duration::from_secs(15));
-    sim.run_for(Duration::from_secs(5));
+    let idle = sim.begin_in_parts(1, &[&["PING"], GET], Duration::from_secs(12));
+    sim.run_for(Duration::from_secs(4));
     (2..=3).for_each(|number| sim.start(number));
     sim.run_for(Duration::from_secs(5));
     assert_eq!(sim.ask(2, SET_PASSWORD).0, ok());
