@@ -96,7 +96,15 @@ class Tries:
             connection.pipe([["EXISTS", TAG]] * WARM_UP_COMMANDS)
             connection("EXISTS", TAG)
         expected = {*connections, *(it.connection for it in self.workers if it.node is node and it.is_connected)}
-        until(f"front threads serve {len(expected)} connections of {node.name}", lambda: front_connections(node) >= len(expected))
+
+        def have_moved() -> bool:
+            if front_connections(node) >= len(expected):
+                return True
+            # A connection moves before a command, and only once the node has confirmed its login.
+            for connection in connections:
+                connection("EXISTS", TAG)
+            return False
+        until(f"front threads serve {len(expected)} connections of {node.name}", have_moved)
 
     def connect(self, node: Node, queues: list[Queue], timeouts: Sequence[int] = (0,)) -> list[Worker]:
         """Connects a worker for each queue. The workers use the timeouts in turn."""
