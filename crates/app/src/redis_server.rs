@@ -99,7 +99,7 @@ fn start(args: &[OsString], version: &'static str) -> Result<(), Failure> {
     let layers = |flags| serve::layers(flags, |name| std::env::var_os(name));
     config.complete(&layers(config.flags.clone())?).map_err(Failure::Usage)?;
     let mut settings = Settings::check(&layers(config.flags.clone())?)?;
-    // Without a cluster secret, a new member must prove that it has the password.
+    // A cluster secret admits members without `requirepass`, so the cluster stores the password.
     if !settings.server.node.secret.is_empty()
         && let Some(password) = config.flags.get(REQUIREPASS)
     {
