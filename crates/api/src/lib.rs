@@ -54,6 +54,7 @@ pub mod status;
 pub mod stream_fields;
 #[doc(hidden)]
 pub mod stub;
+pub mod token;
 pub mod topology;
 pub mod tracking;
 pub mod traffic;

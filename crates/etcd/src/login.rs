@@ -1,9 +1,7 @@
 //! Authenticates callers by token or client certificate, or as the user `default` if that user
 //! requires no password.
 //!
-//! A token consists of an expiry time, a MAC and a user name. The MAC covers the expiry time, the
-//! name and the password hash, with a key derived from the cluster secret. Every node can therefore
-//! verify a token without storing it, and removing the password invalidates the token. A
+//! A [`Token`] is signed with a key derived from the cluster secret, so every node can verify it. A
 //! single-member cluster without a secret uses a random key, because the password hash alone would
 //! otherwise be enough to forge a token.
 
@@ -11,17 +9,15 @@ use std::cell::{Cell, OnceCell};
 use std::sync::Arc;
 
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine as _};
-use hmac::{Hmac, KeyInit as _, Mac as _};
-use quorate_api::acl::{AcceptedLogin, Authenticator, Caller, Users, digest};
+use quorate_api::acl::{Authenticator, Caller, Users};
+use quorate_api::token::Token;
 use quorate_env::Rng;
-use sha2::Sha256;
 
 use crate::server::Options;
 
 /// The expiry time of a new token. Some clients log in only once, because etcd renews a token on
 /// each use. Version 0.3 issues tokens that last an hour, and also reads this field.
-const NEVER: [u8; 8] = u64::MAX.to_be_bytes();
-const MAC_BYTES: usize = 32;
+const NEVER: u64 = u64::MAX;
 
 /// Issues and verifies tokens.
 pub(crate) struct Tokens {
@@ -64,35 +60,16 @@ impl Tokens {
     /// Issues a token if the password is correct.
     pub(crate) fn token(&self, users: &Users, (name, password): (&str, &str)) -> Option<String> {
         let name = self.logins.meant(users, name.as_bytes(), password.as_bytes());
-        let given = digest(password.as_bytes());
-        let way = self.logins.ways(users, name).into_iter().find(|way| way.admits(&given))?;
-        let mac = mac(self.keys().first()?, NEVER, &way).finalize().into_bytes();
-        Some(BASE64_URL_SAFE_NO_PAD.encode([&NEVER, &*mac, name].concat()))
+        let token = Token::issue(&self.logins, users, (name, password.as_bytes()), NEVER)?;
+        Some(BASE64_URL_SAFE_NO_PAD.encode(token.sign(self.keys().first()?)))
     }
 
     /// Verifies `token`, and returns its user if the token is valid.
     pub(crate) fn user_of(&self, users: &Users, token: &[u8], now_ms: u64) -> Option<Caller> {
         let token = token.strip_prefix(b"Bearer ").unwrap_or(token);
         let token = BASE64_URL_SAFE_NO_PAD.decode(token).ok()?;
-        let (end, rest) = token.split_first_chunk()?;
-        let (given, name) = rest.split_at_checked(MAC_BYTES)?;
-        let fits = |way: &AcceptedLogin<'_>| {
-            self.keys().iter().any(|key| mac(key, *end, way).verify_slice(given).is_ok())
-        };
-        let way = self.logins.ways(users, name).into_iter().find(fits)?;
-        (now_ms < u64::from_be_bytes(*end)).then_some(way.caller)
+        Some(Token::verify(&self.logins, users, self.keys(), &token, now_ms)?.login.caller)
     }
-}
-
-fn mac(key: &[u8], end: [u8; 8], way: &AcceptedLogin<'_>) -> Hmac<Sha256> {
-    // Include the user's creation revision, so that a recreated user rejects old tokens.
-    let born = if let Caller::Known(known, _) = &way.caller { known.born } else { 0 };
-    let digest = way.digest.unwrap_or_default().as_bytes();
-    let mut mac = Hmac::<Sha256>::new_from_slice(key).expect("HMAC takes any key");
-    for part in [&end, &born.to_be_bytes(), digest, b":", &way.caller.name()] {
-        mac.update(part);
-    }
-    mac
 }
 
 #[cfg(test)]
@@ -139,11 +116,25 @@ mod tests {
     }
 
     #[test]
+    fn tokens_have_the_format_of_version_0_6() {
+        let (logins, users) = (logins(&["key"]), ann("on >one", 7));
+        for (login, token) in [
+            (("ann", "one"), "__________95a6L43oBbUU6SRDEwVBKsTd6riSUQLewvrOfSRE7Ml2Fubg"),
+            (
+                ("default", "file"),
+                "__________-sEYOPqfELd6hph41dOp9kthEnb6YOCvCdG0jdviFDk2RlZmF1bHQ",
+            ),
+        ] {
+            assert_eq!(logins.token(&users, login).unwrap(), token);
+            assert_eq!(logins.user_of(&users, token.as_bytes(), 0).unwrap().name(), login.0);
+        }
+    }
+
+    #[test]
     fn a_token_from_an_older_version_still_expires() {
-        let (logins, users, end) = (logins(&["key"]), Users::default(), YEAR_MS.to_be_bytes());
-        let mac =
-            mac(b"key", end, &logins.logins.ways(&users, DEFAULT_USER)[0]).finalize().into_bytes();
-        let token = BASE64_URL_SAFE_NO_PAD.encode([&end, &*mac, DEFAULT_USER].concat());
+        let (logins, users) = (logins(&["key"]), Users::default());
+        let token = Token::issue(&logins.logins, &users, (DEFAULT_USER, b"file"), YEAR_MS).unwrap();
+        let token = BASE64_URL_SAFE_NO_PAD.encode(token.sign(b"key"));
         assert!(logins.user_of(&users, token.as_bytes(), YEAR_MS - 1).is_some());
         assert!(logins.user_of(&users, token.as_bytes(), YEAR_MS).is_none());
     }
