@@ -576,7 +576,7 @@ impl SessionState {
 #[derive(Debug)]
 #[expect(clippy::struct_excessive_bools, reason = "they are independent facts")]
 pub(crate) struct ReplyHandle {
-    shared_session: SharedSession,
+    session: SharedSession,
     number: u64,
     kind: CommandKind,
     permit: WritePermit,

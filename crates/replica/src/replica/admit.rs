@@ -16,12 +16,12 @@ const ENTRIES_PER_WINDOW: u64 = 4;
 
 impl Replica {
     /// Adds a session to the admission queue if its next write waits only for admission.
-    pub(crate) fn await_turn(&mut self, shared_session: &SharedSession) {
-        if let Some((flow, cost)) = shared_session.join_queue(&self.reads.views) {
-            self.admission.turns.push(flow, cost, shared_session.clone());
+    pub(crate) fn await_turn(&mut self, session: &SharedSession) {
+        if let Some((flow, cost)) = session.join_queue(&self.reads.views) {
+            self.admission.turns.push(flow, cost, session.clone());
             self.admission.window.set_contended(true);
-            if shared_session.is_next_held_withdrawn() {
-                self.withdraw(shared_session);
+            if session.is_next_held_withdrawn() {
+                self.withdraw(session);
             }
         }
     }
@@ -47,55 +47,51 @@ impl Replica {
         let disk_keeps_up = (self.writes.unsent_bytes() as u64) < entry_cost / 2;
         let mut entry_end = disk_keeps_up.then(|| self.admission.window.admitted() + entry_cost);
         while self.admission.window.has_space()
-            && let Some((flow, shared_session)) = self.admission.turns.begin(now)
+            && let Some((flow, session)) = self.admission.turns.begin(now)
         {
             let before = self.admission.window.admitted();
             if entry_end.take_if(|end| before >= *end).is_some() {
                 self.writes.close_only_batch();
             }
-            if shared_session.reject_moved(|part| has_moved(self.local.catalog(), part)) {
-                self.go_on(&shared_session);
+            if session.reject_moved(|part| has_moved(self.local.catalog(), part)) {
+                self.go_on(&session);
             }
-            shared_session.set_credit(TURN_COST);
-            self.release_writes(&shared_session);
-            shared_session.set_credit(0);
+            session.set_credit(TURN_COST);
+            self.release_writes(&session);
+            session.set_credit(0);
             let served = self.admission.window.admitted() - before;
-            let next_cost = shared_session.next_write_cost(&self.reads.views);
+            let next_cost = session.next_write_cost(&self.reads.views);
             if next_cost.is_none() {
-                shared_session.leave_queue();
+                session.leave_queue();
             }
-            self.admission.turns.end(&flow, served, next_cost.map(|cost| (cost, shared_session)));
+            self.admission.turns.end(&flow, served, next_cost.map(|cost| (cost, session)));
         }
         self.admission.window.set_contended(!self.admission.turns.is_empty());
     }
 
     /// Implements [`quorate_api::Session::withdraw`].
-    pub fn withdraw(&mut self, shared_session: &SharedSession) {
-        shared_session.mark_withdrawn();
+    pub fn withdraw(&mut self, session: &SharedSession) {
+        session.mark_withdrawn();
         // Keep a lone session queued: it delays nobody, and its client may only have half-closed.
-        if self.admission.turns.has_single_session() || !self.dequeue(shared_session) {
+        if self.admission.turns.has_single_session() || !self.dequeue(session) {
             return;
         }
-        shared_session.forget_held(&Error::not_applied(
+        session.forget_held(&Error::not_applied(
             "the client stopped sending while this command was waiting for its turn on a busy \
              node; keep the connection open until the reply arrives",
         ));
     }
 
     /// Implements [`quorate_api::Session::discard`].
-    pub fn discard(&mut self, shared_session: &SharedSession) {
-        self.dequeue(shared_session);
-        shared_session.forget_held(&Error::not_applied("the connection was killed"));
+    pub fn discard(&mut self, session: &SharedSession) {
+        self.dequeue(session);
+        session.forget_held(&Error::not_applied("the connection was killed"));
     }
 
     /// Removes a session from the admission queue. Returns false if the session was not queued.
-    fn dequeue(&mut self, shared_session: &SharedSession) -> bool {
-        let Some(flow) = shared_session.leave_queue() else { return false };
-        self.admission.turns.withdraw(
-            &flow,
-            |other| other.is_same(shared_session),
-            self.local.now(),
-        );
+    fn dequeue(&mut self, session: &SharedSession) -> bool {
+        let Some(flow) = session.leave_queue() else { return false };
+        self.admission.turns.withdraw(&flow, |other| other.is_same(session), self.local.now());
         self.admission.window.set_contended(!self.admission.turns.is_empty());
         true
     }

@@ -427,8 +427,8 @@ impl Replica {
     pub fn release_held(&mut self) -> bool {
         let released = std::mem::take(&mut self.local.released);
         let mut any = false;
-        for shared_session in released {
-            any |= self.go_on(&shared_session);
+        for session in released {
+            any |= self.go_on(&session);
         }
         self.admit_waiting() || any
     }

@@ -42,33 +42,32 @@ const SEARCH_IN_LOG: &str = "FT.SEARCH, FT.INFO and FT._LIST are not supported i
 
 impl Replica {
     /// Accepts one command from a client.
-    pub fn submit(&mut self, shared_session: &SharedSession, call: &Call<'_>) {
+    pub fn submit(&mut self, session: &SharedSession, call: &Call<'_>) {
         // Internal commands do not count as stale reads, although the router of a sharded node
         // sends them through a client session.
-        if self.is_stale(shared_session, call.consistency)
+        if self.is_stale(session, call.consistency)
             && !call.spec.asked_for(call.args).is_write()
             && !call.spec.flags.has(Flags::INTERNAL)
         {
             self.reads.freshness.record_read();
         }
-        self.submit_internal(shared_session, call);
+        self.submit_internal(session, call);
     }
 
-    fn is_stale(&self, shared_session: &SharedSession, requested: Consistency) -> bool {
-        matches!(self.consistency(shared_session, requested), Consistency::Stale { .. })
+    fn is_stale(&self, session: &SharedSession, requested: Consistency) -> bool {
+        matches!(self.consistency(session, requested), Consistency::Stale { .. })
     }
 
     /// Accepts a command that the node itself issues. Unlike a client's stale read, the command
     /// does not subscribe this node to the leader's commit notifications.
-    pub fn submit_internal(&mut self, shared_session: &SharedSession, call: &Call<'_>) {
+    pub fn submit_internal(&mut self, session: &SharedSession, call: &Call<'_>) {
         if let Some(refusal) = self.refusal(call, call.idempotency.is_some()) {
-            return shared_session.refuse(refusal);
+            return session.refuse(refusal);
         }
         if quorate_api::scope::may_refuse(call.spec) {
-            self.judge_slots(shared_session, call);
+            self.judge_slots(session, call);
         }
-        if call.spec.flags.has(Flags::BLOCKING | Flags::INTERNAL)
-            && !self.admit_pop(shared_session, call)
+        if call.spec.flags.has(Flags::BLOCKING | Flags::INTERNAL) && !self.admit_pop(session, call)
         {
             return;
         }
@@ -84,26 +83,26 @@ impl Replica {
             if is_staged { CommandKind::Staged } else { CommandKind::Write }
         } else {
             let read_cost = match self.read_cost(call.spec, call.args, call.args.len()) {
-                ReadSizeClass::Keys if shared_session.is_remaking() && self.is_large(call) => {
+                ReadSizeClass::Keys if session.is_remaking() && self.is_large(call) => {
                     ReadSizeClass::Alone
                 }
                 ReadSizeClass::Keys
-                    if shared_session.is_writing()
+                    if session.is_writing()
                         && self.may_read_many(call.db, call.spec, call.args) =>
                 {
                     ReadSizeClass::Wide
                 }
                 read_cost => read_cost,
             };
-            let read_cost = self.with_view(shared_session, read_cost);
-            CommandKind::Read(self.consistency(shared_session, call.consistency), read_cost)
+            let read_cost = self.with_view(session, read_cost);
+            CommandKind::Read(self.consistency(session, call.consistency), read_cost)
         };
         if makes_values(call.spec) {
-            shared_session.remakes();
+            session.remakes();
         }
-        let mark = self.identify(shared_session);
+        let mark = self.identify(session);
         let name = call.idempotency.filter(|_| kind.is_write());
-        self.take_in(shared_session, (kind, demand), 1, |out| {
+        self.take_in(session, (kind, demand), 1, |out| {
             encode(out, &mark, name, |out| entry::put_command(out, call));
         });
     }
@@ -111,36 +110,32 @@ impl Replica {
     /// Exempts a blocking pop, or a command that puts a popped element back, from the ordinary
     /// write timeout. Returns false only if a bug injected for testing has swallowed the command.
     #[inline(never)]
-    fn admit_pop(&mut self, shared_session: &SharedSession, call: &Call<'_>) -> bool {
+    fn admit_pop(&mut self, session: &SharedSession, call: &Call<'_>) -> bool {
         let returns = is_return(call.spec.id);
         if returns && planted::is(PlantedBug::ElementNotReturned) {
-            shared_session.refuse(Ok(Reply::Ok));
+            session.refuse(Ok(Reply::Ok));
             return false;
         }
         if returns && planted::is(PlantedBug::ElementReturnedTwice) {
             self.writes.push_unawaited(&self.local, |out| entry::put_command(out, call));
         }
         if (returns || consumes(call)) && !planted::is(PlantedBug::PopTimesOutEarly) {
-            shared_session.expect_pop(returns);
+            session.expect_pop(returns);
         }
         true
     }
 
     /// Accepts a transaction. A read-only transaction without watched keys is served as a read.
-    pub fn submit_transaction(
-        &mut self,
-        shared_session: &SharedSession,
-        transaction: &Transaction,
-    ) {
+    pub fn submit_transaction(&mut self, session: &SharedSession, transaction: &Transaction) {
         let calls = &transaction.calls;
         let is_read = |call: &OwnedCall| call.spec.asked_for(call.args.as_args()).is_read();
         let reads = transaction.watches.is_empty() && calls.iter().all(is_read);
         let args = calls.iter().map(|call| call.args.as_args().len()).sum();
         let kind = if reads {
-            if self.is_stale(shared_session, Consistency::Configured) {
+            if self.is_stale(session, Consistency::Configured) {
                 self.reads.freshness.record_read();
             }
-            let is_writing = shared_session.is_writing();
+            let is_writing = session.is_writing();
             let read_cost = calls.iter().fold(ReadSizeClass::Keys, |so_far, call| {
                 let of_call = call.args.as_args();
                 match so_far.max(self.read_cost(call.spec, of_call, args)) {
@@ -152,30 +147,30 @@ impl Replica {
                     read_cost => read_cost,
                 }
             });
-            let read_cost = self.with_view(shared_session, read_cost);
-            CommandKind::Read(self.consistency(shared_session, Consistency::Configured), read_cost)
+            let read_cost = self.with_view(session, read_cost);
+            CommandKind::Read(self.consistency(session, Consistency::Configured), read_cost)
         } else {
             CommandKind::Write
         };
         if let Some(refusal) = self.transaction_refusal(transaction) {
-            return shared_session.refuse(refusal);
+            return session.refuse(refusal);
         }
         let searches = |call: &OwnedCall| call.spec.family == Family::Search && call.spec.is_read();
         if !reads && calls.iter().any(searches) {
-            return shared_session.refuse(Ok(Reply::err(SEARCH_IN_LOG)));
+            return session.refuse(Ok(Reply::err(SEARCH_IN_LOG)));
         }
-        self.judge_slots_of(shared_session, transaction);
+        self.judge_slots_of(session, transaction);
         if kind.is_write() {
             self.local.count_arguments(args + transaction.watches.len());
         }
         if calls.iter().any(|call| makes_values(call.spec)) {
-            shared_session.remakes();
+            session.remakes();
         }
-        let mark = self.identify(shared_session);
+        let mark = self.identify(session);
         let name = transaction.idempotency.as_ref().filter(|_| kind.is_write());
         let put = |out: &mut Vec<u8>| entry::put_transaction(out, transaction);
         let demand = if reads { WriteDemand::default() } else { self.demand_of(transaction) };
-        self.take_in(shared_session, (kind, demand), calls.len() + 1, |out| {
+        self.take_in(session, (kind, demand), calls.len() + 1, |out| {
             encode(out, &mark, name, put);
         });
     }
@@ -193,10 +188,10 @@ impl Replica {
     /// Attributes the session's next command to its user, and returns the user ID and the
     /// conditions (ACL version and scope) to log with the command.
     #[inline]
-    fn identify(&mut self, shared_session: &SharedSession) -> UserConditions {
-        let mark = UserConditions::of(self.keyspace(), shared_session);
+    fn identify(&mut self, session: &SharedSession) -> UserConditions {
+        let mark = UserConditions::of(self.keyspace(), session);
         let acl_version = mark.conditions.acl_version;
-        shared_session.identify(acl_version, || self.admission.user(&self.local, acl_version));
+        session.identify(acl_version, || self.admission.user(&self.local, acl_version));
         mark
     }
 
@@ -204,22 +199,22 @@ impl Replica {
     /// control allow it to start.
     fn take_in(
         &mut self,
-        shared_session: &SharedSession,
+        session: &SharedSession,
         (kind, demand): (CommandKind, WriteDemand),
         commands: usize,
         encode: impl Fn(&mut Vec<u8>),
     ) {
-        match shared_session.enter_with(kind, demand) {
+        match session.enter_with(kind, demand) {
             StartDecision::Go(reply_handle) => self.route(reply_handle, commands, encode),
             StartDecision::Hold(number) => {
                 let mut part = Vec::new();
                 encode(&mut part);
-                shared_session.hold(QueuedCommand { number, kind, part, demand });
+                session.hold(QueuedCommand { number, kind, part, demand });
                 if kind.is_write() {
-                    self.release_writes(shared_session);
-                    self.await_turn(shared_session);
+                    self.release_writes(session);
+                    self.await_turn(session);
                 } else {
-                    self.go_on(shared_session);
+                    self.go_on(session);
                 }
             }
         }
@@ -227,11 +222,11 @@ impl Replica {
     }
 
     /// Starts a session's queued writes and the reads between them, while admission control allows.
-    pub(crate) fn release_writes(&mut self, shared_session: &SharedSession) {
-        while let Some((reads, write)) = shared_session.release_with_reads(&self.reads.views) {
+    pub(crate) fn release_writes(&mut self, session: &SharedSession) {
+        while let Some((reads, write)) = session.release_with_reads(&self.reads.views) {
             self.execute(write);
             reads.into_iter().for_each(|read| self.place_read(PipelinedReadOrder::Before, read));
-            self.go_on(shared_session);
+            self.go_on(session);
         }
     }
 
@@ -253,9 +248,9 @@ impl Replica {
     /// Makes a wide read (such as SCAN) wait for earlier writes instead of taking a keyspace view
     /// between them, if the view could pin another version of a large value, or views already pin
     /// too much memory.
-    fn with_view(&self, shared_session: &SharedSession, read_cost: ReadSizeClass) -> ReadSizeClass {
-        let is_placed = read_cost == ReadSizeClass::Wide && shared_session.is_writing();
-        if is_placed && (shared_session.is_remaking() || self.holds_too_much()) {
+    fn with_view(&self, session: &SharedSession, read_cost: ReadSizeClass) -> ReadSizeClass {
+        let is_placed = read_cost == ReadSizeClass::Wide && session.is_writing();
+        if is_placed && (session.is_remaking() || self.holds_too_much()) {
             ReadSizeClass::Alone
         } else {
             read_cost
@@ -285,19 +280,17 @@ impl Replica {
     }
 
     /// Starts as many queued commands of a session as possible. Returns true if any has started.
-    pub(crate) fn go_on(&mut self, shared_session: &SharedSession) -> bool {
-        if !shared_session.may_proceed(&self.local) {
+    pub(crate) fn go_on(&mut self, session: &SharedSession) -> bool {
+        if !session.may_proceed(&self.local) {
             return false;
         }
         let mut any = false;
-        while let Some(released) =
-            shared_session.release(self.writes.accepts_reads(), &self.reads.views)
-        {
+        while let Some(released) = session.release(self.writes.accepts_reads(), &self.reads.views) {
             any = true;
             self.execute_held(released);
         }
-        if shared_session.is_next_held_a_write() {
-            self.await_turn(shared_session);
+        if session.is_next_held_a_write() {
+            self.await_turn(session);
         }
         any
     }
@@ -323,9 +316,9 @@ impl Replica {
         })
     }
 
-    fn consistency(&self, shared_session: &SharedSession, asked: Consistency) -> Consistency {
+    fn consistency(&self, session: &SharedSession, asked: Consistency) -> Consistency {
         if asked == Consistency::Configured {
-            shared_session.consistency().unwrap_or(self.settings.consistency)
+            session.consistency().unwrap_or(self.settings.consistency)
         } else {
             asked
         }

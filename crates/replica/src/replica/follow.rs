@@ -56,26 +56,19 @@ impl std::fmt::Debug for BlockingStreamRead {
 impl BlockingStreamRead {
     /// Starts a blocking read. Returns `None` if `call` is another kind of command, or exceeds the
     /// memory limits for blocked commands.
-    pub fn begin(
-        replica: &mut Replica,
-        shared_session: &SharedSession,
-        call: &Call<'_>,
-    ) -> Option<Self> {
+    pub fn begin(replica: &mut Replica, session: &SharedSession, call: &Call<'_>) -> Option<Self> {
         let read = RepeatedRead::of(call)?;
         let keys = read.keys();
         if replica.blocked.refusal(call.args.payload_bytes(), keys.len()).is_some() {
             return None;
         }
         let until = read.patience.ends(replica.now().0).map(Mono);
-        let (calls, ahead) = (read.questions(), shared_session.outstanding());
+        let (calls, ahead) = (read.questions(), session.outstanding());
         let stage = if calls.is_empty() {
-            replica.submit_internal(shared_session, &read.call.as_call());
+            replica.submit_internal(session, &read.call.as_call());
             BlockingReadStage::Reading
         } else {
-            replica.submit_transaction(
-                shared_session,
-                &Transaction { calls, ..Transaction::default() },
-            );
+            replica.submit_transaction(session, &Transaction { calls, ..Transaction::default() });
             BlockingReadStage::Asking
         };
         let (read_waker, clients) = (Rc::<BlockedReadWaker>::default(), &mut replica.blocked);
@@ -83,7 +76,7 @@ impl BlockingStreamRead {
         let follower = BlockedRead { keys, read_waker: Rc::clone(&read_waker), _load };
         let number = clients.followers.enter(follower, replica.local.machine.keyspace_mut());
         let alarm = until.map(|until| replica.env.clock.sleep_until(until));
-        let (has_waited, is_over, acl_version) = (false, false, shared_session.acl_version());
+        let (has_waited, is_over, acl_version) = (false, false, session.acl_version());
         Some(Self {
             read,
             number,
@@ -101,27 +94,26 @@ impl BlockingStreamRead {
     pub fn poll(
         &mut self,
         replica: &mut Replica,
-        shared_session: &SharedSession,
+        session: &SharedSession,
         cx: &mut Context<'_>,
     ) -> Poll<(Answer, bool)> {
         if self.ahead > 0 {
-            let answer = ready!(shared_session.poll_answer(cx));
+            let answer = ready!(session.poll_answer(cx));
             self.ahead -= 1;
             return Poll::Ready((answer, false));
         }
         loop {
             match self.stage {
                 BlockingReadStage::Asking => {
-                    let resolved = match ready!(shared_session.poll_answer(cx)) {
+                    let resolved = match ready!(session.poll_answer(cx)) {
                         Ok(Reply::Array(replies)) => self.read.resolve(replies).map_err(Ok),
                         answer => Err(answer),
                     };
-                    if let Err(answer) = resolved.and_then(|()| self.read(replica, shared_session))
-                    {
+                    if let Err(answer) = resolved.and_then(|()| self.read(replica, session)) {
                         return Poll::Ready((answer, true));
                     }
                 }
-                BlockingReadStage::Reading => match ready!(shared_session.poll_answer(cx)) {
+                BlockingReadStage::Reading => match ready!(session.poll_answer(cx)) {
                     Ok(reply) if self.read.goes_on(&reply) => {
                         (self.stage, self.has_waited) = (BlockingReadStage::Waiting, true);
                         // Wake the connection, which may need to notice that its client is now
@@ -151,7 +143,7 @@ impl BlockingStreamRead {
                         return Poll::Pending;
                     }
                     self.read.call.consistency = Consistency::Stale { max_staleness: None };
-                    if let Err(answer) = self.read(replica, shared_session) {
+                    if let Err(answer) = self.read(replica, session) {
                         return Poll::Ready((answer, true));
                     }
                 }
@@ -161,12 +153,8 @@ impl BlockingStreamRead {
 
     /// Submits the read again. Returns the reply for the client as `Err` if the session's
     /// permissions have changed since the read was checked.
-    fn read(
-        &mut self,
-        replica: &mut Replica,
-        shared_session: &SharedSession,
-    ) -> Result<(), Answer> {
-        if shared_session.acl_version() != self.acl_version {
+    fn read(&mut self, replica: &mut Replica, session: &SharedSession) -> Result<(), Answer> {
+        if session.acl_version() != self.acl_version {
             return Err(Err(rights::changed()));
         }
         // Clear the wake-up flag before the read, so that any later key change causes another read.
@@ -177,7 +165,7 @@ impl BlockingStreamRead {
         );
         self.read_waker.has_rung.set(false);
         self.stage = BlockingReadStage::Reading;
-        replica.submit(shared_session, &self.read.call.as_call());
+        replica.submit(session, &self.read.call.as_call());
         Ok(())
     }
 

@@ -173,22 +173,22 @@ impl Replica {
         self.tickets().send_clients_away();
     }
 
-    /// Records that the client of `shared_session` has disconnected, and ends its blocking
+    /// Records that the client of `session` has disconnected, and ends its blocking
     /// commands.
-    pub fn session_left(&mut self, shared_session: &SharedSession) {
+    pub fn session_left(&mut self, session: &SharedSession) {
         self.clients = self.clients.saturating_sub(1);
-        self.tickets().end_waits_of(shared_session, UnblockReason::Disconnected);
+        self.tickets().end_waits_of(session, UnblockReason::Disconnected);
     }
 
-    /// Ends the blocking commands of the session `shared_session` as if they had timed out.
-    pub fn cut_short(&mut self, shared_session: &SharedSession) {
-        self.tickets().end_waits_of(shared_session, UnblockReason::TimeOut);
+    /// Ends the blocking commands of `session` as if they had timed out.
+    pub fn cut_short(&mut self, session: &SharedSession) {
+        self.tickets().end_waits_of(session, UnblockReason::TimeOut);
     }
 
     /// True if a leader may pop, or may have popped, an element for a blocked command of the
-    /// session `shared_session`.
-    pub fn may_be_served(&self, shared_session: &SharedSession) -> bool {
-        self.blocked.may_be_served(shared_session)
+    /// given session.
+    pub fn may_be_served(&self, session: &SharedSession) -> bool {
+        self.blocked.may_be_served(session)
     }
 
     /// On a leader, asks `node` to register its blocked commands. Call this when the bulk link to
@@ -232,10 +232,10 @@ impl Replica {
     /// [`Replica::session_left`] when the client disconnects.
     pub fn open_for_client(&mut self) -> SharedSession {
         self.clients += 1;
-        let shared_session = self.open_session();
-        shared_session.set_window(Rc::clone(&self.admission.window));
-        shared_session.set_job_counts(Rc::clone(&self.admission.jobs));
-        shared_session
+        let session = self.open_session();
+        session.set_window(Rc::clone(&self.admission.window));
+        session.set_job_counts(Rc::clone(&self.admission.jobs));
+        session
     }
 
     /// Changes this node's own memory limit.
@@ -321,9 +321,9 @@ impl Replica {
 
     /// Call this when a client has consumed a large reply, so that its next long read or write can
     /// start.
-    pub fn memory_freed(&mut self, shared_session: &SharedSession) {
-        if shared_session.is_next_held_a_write() {
-            self.go_on(shared_session);
+    pub fn memory_freed(&mut self, session: &SharedSession) {
+        if session.is_next_held_a_write() {
+            self.go_on(session);
             self.wake();
         }
         self.reads.deferred.start_long(&self.local);

@@ -43,18 +43,18 @@ impl Replica {
     #[inline(never)]
     pub(crate) fn judge_slots(
         &self,
-        shared_session: &SharedSession,
+        session: &SharedSession,
         &Call { db, spec, args, .. }: &Call<'_>,
     ) {
         if LuaCodeRef::of(spec, args).is_none()
             && self.is_without_shards()
             && self.scripts.shared.cross_slots.judge(spec.id, || scope::refuses(db, spec, args))
         {
-            self.record_cross_slot(shared_session, spec.id, keys_of(spec, args));
+            self.record_cross_slot(session, spec.id, keys_of(spec, args));
         }
     }
 
-    pub(crate) fn judge_slots_of(&self, shared_session: &SharedSession, transaction: &Transaction) {
+    pub(crate) fn judge_slots_of(&self, session: &SharedSession, transaction: &Transaction) {
         let Transaction { calls, watches, .. } = transaction;
         let calls = calls.iter().map(|call| (call.db, call.spec, call.args.as_args()));
         let is_refused = || scope::refuses_together(calls.clone(), watches);
@@ -63,19 +63,18 @@ impl Replica {
         {
             let keys = calls.flat_map(|(_, spec, args)| keys_of(spec, args));
             let keys = keys.chain(watches.iter().map(|watch| &*watch.key));
-            self.record_cross_slot(shared_session, CrossSlotReport::TRANSACTION, keys);
+            self.record_cross_slot(session, CrossSlotReport::TRANSACTION, keys);
         }
     }
 
     #[cold]
     fn record_cross_slot(
         &self,
-        shared_session: &SharedSession,
+        session: &SharedSession,
         id: CommandId,
         keys: impl Iterator<Item: AsRef<[u8]>>,
     ) {
-        let describe =
-            || example(keys, shared_session.current_sender().as_ref().map(|it| &it.actor));
+        let describe = || example(keys, session.current_sender().as_ref().map(|it| &it.actor));
         let mut history = self.scripts.shared.cross_slots.history();
         history.record(CrossSlotReport::name_of(id), self.env.clock.wall_ms(), describe);
     }

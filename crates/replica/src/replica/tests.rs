@@ -220,14 +220,14 @@ fn a_request_that_default_repeats_is_the_same_when_it_has_a_record() {
     let mut world = ReplicaFixture::new();
     world.pass_ms(1500);
     let ask = |world: &mut ReplicaFixture, acl_version| {
-        let shared_session = world.replica.open_session();
-        shared_session.act_under(acl_version);
+        let session = world.replica.open_session();
+        session.act_under(acl_version);
         let name = Idempotency { client: "c".into(), sequence: 1 };
         let call = OwnedCall::new(["INCR", "n"]).unwrap();
         let call = OwnedCall { idempotency: Some(name), ..call };
-        world.replica.submit(&shared_session, &call.as_call());
+        world.replica.submit(&session, &call.as_call());
         world.settle();
-        shared_session.poll_answer(&mut Context::from_waker(Waker::noop()))
+        session.poll_answer(&mut Context::from_waker(Waker::noop()))
     };
     assert_eq!(ask(&mut world, AclVersion::IMPLIED), Poll::Ready(Ok(Reply::Int(1))));
     let acl_version = put_default(&mut world);
@@ -238,19 +238,19 @@ fn a_request_that_default_repeats_is_the_same_when_it_has_a_record() {
 fn a_blocked_read_is_not_repeated_under_newer_permissions() {
     let mut world = ReplicaFixture::new();
     world.pass_ms(1500);
-    let shared_session = world.replica.open_session();
-    shared_session.act_under(AclVersion::IMPLIED);
+    let session = world.replica.open_session();
+    session.act_under(AclVersion::IMPLIED);
     let call = OwnedCall::new("XREAD BLOCK 0 STREAMS s 0".split(' ')).unwrap();
     let mut follow =
-        BlockingStreamRead::begin(&mut world.replica, &shared_session, &call.as_call()).unwrap();
+        BlockingStreamRead::begin(&mut world.replica, &session, &call.as_call()).unwrap();
     world.settle();
     let cx = &mut Context::from_waker(Waker::noop());
-    assert!(follow.poll(&mut world.replica, &shared_session, cx).is_pending());
+    assert!(follow.poll(&mut world.replica, &session, cx).is_pending());
     let acl_version = put_default(&mut world);
-    shared_session.act_under(acl_version);
+    session.act_under(acl_version);
     world.command("XADD s 1-1 a b");
     world.settle();
-    let answer = follow.poll(&mut world.replica, &shared_session, cx);
+    let answer = follow.poll(&mut world.replica, &session, cx);
     assert!(matches!(answer, Poll::Ready((Err(Error::NotApplied { .. }), true))), "{answer:?}");
     follow.end(&mut world.replica);
 }

@@ -24,7 +24,7 @@ fn read_option(reader: &mut WireReader) -> Result<Option<String>, DecodeError> {
     Ok(some.then_some(text))
 }
 
-fn read_caution(reader: &mut WireReader) -> Result<QuorumCheck, DecodeError> {
+fn read_quorum_check(reader: &mut WireReader) -> Result<QuorumCheck, DecodeError> {
     Ok(if reader.bool()? { QuorumCheck::Force } else { QuorumCheck::KeepMajority })
 }
 
@@ -83,7 +83,7 @@ pub fn decode_request(bytes: Bytes) -> Option<AdminRequest> {
     let request = match reader.u8().ok()? {
         1 => AdminRequest::Leave {
             member: reader.text().ok()?,
-            quorum_check: read_caution(&mut reader).ok()?,
+            quorum_check: read_quorum_check(&mut reader).ok()?,
         },
         2 => AdminRequest::Transfer { to: read_option(&mut reader).ok()? },
         3 => AdminRequest::ClusterStatus,
@@ -94,7 +94,7 @@ pub fn decode_request(bytes: Bytes) -> Option<AdminRequest> {
         4 => AdminRequest::Promote { member: reader.text().ok()? },
         5 => AdminRequest::Demote {
             member: reader.text().ok()?,
-            quorum_check: read_caution(&mut reader).ok()?,
+            quorum_check: read_quorum_check(&mut reader).ok()?,
         },
         _ => return None,
     };

@@ -124,9 +124,9 @@ impl BlockedClients {
     }
 
     /// True if a leader may pop, or may have popped, an element for a blocked command of the
-    /// session `shared_session`.
-    pub(crate) fn may_be_served(&self, shared_session: &SharedSession) -> bool {
-        shared_session.tickets().into_iter().any(|ticket| self.is_registered(ticket))
+    /// given session.
+    pub(crate) fn may_be_served(&self, session: &SharedSession) -> bool {
+        session.tickets().into_iter().any(|ticket| self.is_registered(ticket))
     }
 
     /// True when no client of this node waits in a blocking write, such as BLPOP.

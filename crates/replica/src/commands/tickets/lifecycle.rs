@@ -122,8 +122,8 @@ impl BlockedCommands<'_> {
             answered.push(((check.leader, check.epoch), *ticket, answer.unwrap_or(false)));
             false
         });
-        for &(index_waiter, ticket, is_present) in &answered {
-            self.report(index_waiter, ticket, is_present);
+        for &(leader, ticket, is_present) in &answered {
+            self.report(leader, ticket, is_present);
         }
         self.advance_stage() || !answered.is_empty()
     }
@@ -206,9 +206,9 @@ impl BlockedCommands<'_> {
         self.ask_for_call();
     }
 
-    /// Ends the blocking commands of the session `shared_session`.
-    pub(crate) fn end_waits_of(&mut self, shared_session: &SharedSession, how: UnblockReason) {
-        for ticket in shared_session.tickets() {
+    /// Ends the blocking commands of `session`.
+    pub(crate) fn end_waits_of(&mut self, session: &SharedSession, how: UnblockReason) {
+        for ticket in session.tickets() {
             self.end_wait(ticket, how);
         }
     }

@@ -146,8 +146,8 @@ mod tests {
         is_endless: bool,
     ) -> Vec<u64> {
         let turn = |_| {
-            let (flow, shared_session) = turns.begin(Mono::default()).unwrap();
-            turns.end(&flow, 1000, is_endless.then_some((1000, shared_session)));
+            let (flow, waiter) = turns.begin(Mono::default()).unwrap();
+            turns.end(&flow, 1000, is_endless.then_some((1000, waiter)));
             flow.connection
         };
         (0..count).map(turn).collect()

@@ -11,12 +11,12 @@ use crate::encoding::entry;
 fn sessions_take_turns_and_each_has_one_read_in_flight() {
     let (mut relay, sessions) = (Relay::default(), [(); 3].map(|()| SharedSession::default()));
     let kind = CommandKind::Read(Consistency::Linearizable, ReadSizeClass::Keys);
-    for (session, shared_session) in (0..).zip(&sessions) {
+    for (number, session) in (0..).zip(&sessions) {
         for nth in 0..3 {
-            let StartDecision::Go(reply_handle) = shared_session.enter(kind) else {
+            let StartDecision::Go(reply_handle) = session.enter(kind) else {
                 panic!("a read is held")
             };
-            relay.push(reply_handle, vec![session, nth], Mono::default());
+            relay.push(reply_handle, vec![number, nth], Mono::default());
         }
     }
     for nth in 0..3 {

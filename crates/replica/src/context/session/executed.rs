@@ -58,7 +58,7 @@ impl ReplyHandle {
     /// Adds `took` to the command's execution time. A command may run on several threads in turn.
     #[cold]
     pub(crate) fn executed(&self, took: Duration) {
-        let SlowCommandTimes { times, end } = &mut self.shared_session.0.borrow_mut().executed;
+        let SlowCommandTimes { times, end } = &mut self.session.0.borrow_mut().executed;
         *end = (self.number + 1).max(*end);
         if times.len() == COMMANDS_MAX {
             times.pop_front();

@@ -186,7 +186,7 @@ impl ReplyHandle {
     /// Returns whether the write runs a script or a potentially slow command whose execution time
     /// this replica has not measured.
     pub(crate) fn is_unmeasured(&self) -> bool {
-        let state = self.shared_session.0.borrow();
+        let state = self.session.0.borrow();
         state.permits.window.as_ref().is_some_and(|window| window.is_unmeasured(self.permit))
     }
 }

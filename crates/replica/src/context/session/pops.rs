@@ -59,13 +59,13 @@ impl ReplyHandle {
     /// Returns whether the command pops an element or puts one back, so that the element could be
     /// lost if the command's outcome remained unknown.
     pub(crate) fn guards_element(&self) -> bool {
-        self.shared_session.0.borrow().pops.is_pop(self.number)
+        self.session.0.borrow().pops.is_pop(self.number)
     }
 
     /// Checks whether the command's client is still connected. If the session has no `Recipient` to
     /// ask, the client counts as connected until the session ends.
     pub(crate) fn presence(&self) -> ClientPresence {
-        let state = self.shared_session.0.borrow();
+        let state = self.session.0.borrow();
         match &state.pops.recipient {
             Some(recipient) if !state.is_abandoned => recipient.check(),
             _ => ClientPresence::Known(!state.is_abandoned),
@@ -75,7 +75,7 @@ impl ReplyHandle {
     /// Disconnects the client without answering its command. Returns whether the connection handler
     /// still awaits the reply in order to put a popped element back.
     pub(crate) fn disconnect_client(&self) -> bool {
-        let state = &mut *self.shared_session.0.borrow_mut();
+        let state = &mut *self.session.0.borrow_mut();
         if let Some(recipient) = &state.pops.recipient
             && !std::mem::replace(&mut state.pops.is_reclaiming, true)
         {

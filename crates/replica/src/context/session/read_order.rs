@@ -83,7 +83,7 @@ impl ReplyHandle {
     /// result from a worker thread may be used.
     #[inline]
     pub(crate) fn must_wait(&self) -> Option<u64> {
-        let order = &self.shared_session.0.borrow().read_order;
+        let order = &self.session.0.borrow().read_order;
         if order.is_empty() {
             return None;
         }
@@ -94,7 +94,7 @@ impl ReplyHandle {
 
     /// Records that this read waits for a read index, so that the session's later reads wait too.
     pub(crate) fn take_detour(&self) {
-        let order = &mut self.shared_session.0.borrow_mut().read_order;
+        let order = &mut self.session.0.borrow_mut().read_order;
         order.detour = order.detour.max(Some(self.number));
     }
 
@@ -102,12 +102,12 @@ impl ReplyHandle {
     /// usually skips.
     #[inline]
     pub(crate) fn follows_detour(&self) -> bool {
-        self.shared_session.0.borrow().read_order.detour.is_some()
+        self.session.0.borrow().read_order.detour.is_some()
     }
 
     /// Records that this read is queued for forwarding to the leader.
     pub(crate) fn pass_on(&self) {
-        let order = &mut self.shared_session.0.borrow_mut().read_order;
+        let order = &mut self.session.0.borrow_mut().read_order;
         // If this read still counted as waiting for a timestamp, later reads would wait for it
         // forever, in a busy loop.
         order.forget(self.number);
@@ -117,13 +117,13 @@ impl ReplyHandle {
     /// Returns the queue in which this session's reads wait for the leader, and this read's
     /// position in it. A session without a queue gets the queue number `unused`.
     pub(crate) fn place_in_queue(&self, unused: u64) -> (u64, u64) {
-        let order = &mut self.shared_session.0.borrow_mut().read_order;
+        let order = &mut self.session.0.borrow_mut().read_order;
         (*order.passed_queue.get_or_insert(unused), self.number)
     }
 
     /// Notes that the leader has answered this read from its state at `index`.
     pub(crate) fn passed_at(&self, index: u64) {
-        let order = &mut self.shared_session.0.borrow_mut().read_order;
+        let order = &mut self.session.0.borrow_mut().read_order;
         order.passed_index = order.passed_index.max(index);
     }
 
@@ -131,21 +131,21 @@ impl ReplyHandle {
     /// `applied`.
     #[inline]
     pub(crate) fn follows_passed(&self, applied: u64) -> bool {
-        let order = &self.shared_session.0.borrow().read_order;
+        let order = &self.session.0.borrow().read_order;
         order.passed_index > applied
             || (!order.passed.is_empty() && order.passed.first() < Some(&self.number))
     }
 
     /// True when all earlier commands of this session have been answered.
     pub(crate) fn is_next(&self) -> bool {
-        let state = self.shared_session.0.borrow();
+        let state = self.session.0.borrow();
         let before = usize::try_from(self.number - state.base).unwrap_or(usize::MAX);
         state.answers.iter().take(before).rev().all(Option::is_some)
     }
 
     /// Records that this read now runs on a worker thread, against a view of the current state.
     pub(crate) fn leave_for_lane(&self) {
-        let order = &mut self.shared_session.0.borrow_mut().read_order;
+        let order = &mut self.session.0.borrow_mut().read_order;
         order.parked.remove(&self.number);
         order.passed.remove(&self.number);
         order.on_lanes.insert(self.number, false);
@@ -154,7 +154,7 @@ impl ReplyHandle {
     /// Called before this read is answered. Saves its encoding `part` if it may have to run again.
     #[inline]
     pub(crate) fn keep_part(&self, now_ms: u64, part: &[u8]) {
-        let order = &mut self.shared_session.0.borrow_mut().read_order;
+        let order = &mut self.session.0.borrow_mut().read_order;
         if order.on_lanes.keys().next().is_some_and(|first| *first < self.number) {
             let answered = OutOfOrderRead { kind: self.kind, now_ms, part: part.to_vec() };
             order.answered.insert(self.number, answered);
@@ -164,7 +164,7 @@ impl ReplyHandle {
     /// Makes this read wait until an entry with `timestamp_ms` is applied. Discards the replies of
     /// the session's later reads, and returns those reads in order, to be executed again.
     pub(crate) fn park(&self, timestamp_ms: u64) -> Vec<ReadToReexecute> {
-        let state = &mut *self.shared_session.0.borrow_mut();
+        let state = &mut *self.session.0.borrow_mut();
         let order = &mut state.read_order;
         let later = order.answered.split_off(&self.number);
         order.forget(self.number);
@@ -178,8 +178,7 @@ impl ReplyHandle {
             let at = usize::try_from(number - state.base).ok()?;
             let answer = state.answers.get_mut(at)?.take()?;
             state.reads += 1;
-            let reply_handle =
-                Self::new(&self.shared_session, number, kind, Some(WritePermit::default()));
+            let reply_handle = Self::new(&self.session, number, kind, Some(WritePermit::default()));
             Some(ReadToReexecute { reply_handle, now_ms, part, answer })
         };
         later.into_iter().filter_map(retract).collect()

@@ -19,13 +19,13 @@ impl ReplyHandle {
     /// Creates the reply handle of a started command. `permit` is `None` for a read that has joined
     /// a batch of pipelined writes.
     pub(super) fn new(
-        shared_session: &SharedSession,
+        session: &SharedSession,
         number: u64,
         kind: CommandKind,
         permit: Option<WritePermit>,
     ) -> Self {
         Self {
-            shared_session: shared_session.clone(),
+            session: session.clone(),
             number,
             kind,
             permit: permit.unwrap_or_default(),
@@ -44,7 +44,7 @@ impl ReplyHandle {
 
     /// Returns a number that is equal for all reply handles of one session, and for no others.
     pub(crate) fn session(&self) -> usize {
-        Rc::as_ptr(&self.shared_session.0).addr()
+        Rc::as_ptr(&self.session.0).addr()
     }
 
     pub(crate) fn kind(&self) -> CommandKind {
@@ -53,16 +53,16 @@ impl ReplyHandle {
 
     /// The client that sent this command, if the session has named one.
     pub(crate) fn sender(&self) -> Option<Rc<Sender>> {
-        self.shared_session.0.borrow().senders.of(self.number)
+        self.session.0.borrow().senders.of(self.number)
     }
 
     /// Returns the user and the connection whose turns this command uses in a fair queue.
     pub(crate) fn flow(&self) -> UserConnectionKey {
-        self.shared_session.flow()
+        self.session.flow()
     }
 
     pub(crate) fn signature(&self) -> Option<u64> {
-        self.shared_session.0.borrow().signature
+        self.session.0.borrow().signature
     }
 
     /// True for a pipelined read that has joined a write batch and executes between its writes.
@@ -73,7 +73,7 @@ impl ReplyHandle {
     /// Makes this read and the session's later reads wait until their read index is applied.
     pub(crate) fn hold_back(&mut self) {
         if !std::mem::replace(&mut self.is_held_back, true) {
-            self.shared_session.0.borrow_mut().held_back += 1;
+            self.session.0.borrow_mut().held_back += 1;
         }
     }
 
@@ -85,12 +85,12 @@ impl ReplyHandle {
     /// True while a read of this session must wait until its read index is applied, so that the
     /// session's later reads must wait too.
     pub(crate) fn follows_held_back(&self) -> bool {
-        self.shared_session.0.borrow().held_back > 0
+        self.session.0.borrow().held_back > 0
     }
 
     /// Records that this read's reply reflects `index`, which this node has not applied yet.
     pub(crate) fn sees(&self, index: u64) {
-        let mut state = self.shared_session.0.borrow_mut();
+        let mut state = self.session.0.borrow_mut();
         state.seen = state.seen.max(index);
     }
 
@@ -102,7 +102,7 @@ impl ReplyHandle {
     /// awaits, while no other command of its session has started. A pipelined renewal must keep its
     /// order with the session's other commands.
     pub(crate) fn is_lone_renewal(&self, part: &[u8]) -> bool {
-        let state = self.shared_session.0.borrow();
+        let state = self.session.0.borrow();
         let is_lone = self.kind.is_write() && state.writes + state.placed == 1;
         is_lone && !state.is_abandoned && !state.wait.is_suspended && entry::is_renewal(part)
     }
@@ -110,8 +110,8 @@ impl ReplyHandle {
     /// Takes this handle, and leaves a placeholder without a client. Replies are matched to the
     /// handles of a batch by position, so the position must stay occupied.
     pub(crate) fn detach(&mut self) -> Self {
-        let shared_session = SharedSession::default();
-        let mut state = shared_session.0.borrow_mut();
+        let session = SharedSession::default();
+        let mut state = session.0.borrow_mut();
         state.is_abandoned = true;
         state.answers.push_back(None);
         let permit = if self.is_placed() {
@@ -121,7 +121,7 @@ impl ReplyHandle {
             state.begin(self.kind, WriteDemand::default())
         };
         drop(state);
-        let mut placeholder = Self::new(&shared_session, 0, self.kind, permit);
+        let mut placeholder = Self::new(&session, 0, self.kind, permit);
         placeholder.is_placeholder = true;
         std::mem::replace(self, placeholder)
     }
@@ -133,18 +133,18 @@ impl ReplyHandle {
     /// Makes the session's later commands wait until this [renewal](Self::is_lone_renewal) is
     /// answered.
     pub(crate) fn run_alone(&self) {
-        self.shared_session.0.borrow_mut().is_writing_alone = true;
+        self.session.0.borrow_mut().is_writing_alone = true;
     }
 
     /// True if the session has ended, so no client will read the reply.
     pub(crate) fn is_abandoned(&self) -> bool {
-        self.shared_session.0.borrow().is_abandoned
+        self.session.0.borrow().is_abandoned
     }
 
     /// True if this command should not produce a large reply yet: its client has earlier large
     /// replies to read, or the node has no memory for another one.
     pub(crate) fn is_behind(&self) -> bool {
-        let state = self.shared_session.0.borrow();
+        let state = self.session.0.borrow();
         if state.is_abandoned {
             return false;
         }
@@ -160,14 +160,14 @@ impl ReplyHandle {
 
     /// Returns the account that is charged for the session's replies, if it has a buffer pool.
     pub(crate) fn account(&self) -> Option<Account> {
-        let state = self.shared_session.0.borrow();
+        let state = self.session.0.borrow();
         Some(state.account_in(state.pool.as_ref()?).clone())
     }
 
     /// Returns whether the read must drop `reply`, and run again when there is memory.
     #[cold]
     pub(crate) fn lacks_space_for(&self, reply: &Reply) -> bool {
-        let state = self.shared_session.0.borrow();
+        let state = self.session.0.borrow();
         let Some(pool) = state.pool_of(self.kind, reply) else { return false };
         let bytes = self.weight_of(reply);
         bytes >= WEIGHED_BYTES_MIN && !state.account_in(pool).has_space_for(bytes)
@@ -176,7 +176,7 @@ impl ReplyHandle {
     /// Returns the error to send instead of `reply`, if the session has ended or the buffer pool
     /// has no memory for the reply.
     pub(crate) fn refusal(&self, reply: &Reply) -> Option<Error> {
-        let state = self.shared_session.0.borrow();
+        let state = self.session.0.borrow();
         if state.is_abandoned {
             return Some(Error::not_applied("the client's session has ended"));
         }
@@ -187,20 +187,20 @@ impl ReplyHandle {
 
     /// The highest log index that the session's replies have reflected.
     pub(crate) fn seen(&self) -> u64 {
-        self.shared_session.seen()
+        self.session.seen()
     }
 
     /// Completes the command. Returns the session if its queued commands may now start.
     pub(crate) fn answer(mut self, answer: Answer, index: u64) -> Option<SharedSession> {
         self.answered = true;
-        let resumes = self.shared_session.answer(&self, answer, index);
-        resumes.then(|| self.shared_session.clone())
+        let resumes = self.session.answer(&self, answer, index);
+        resumes.then(|| self.session.clone())
     }
 
     /// Records that this blocking command found no data, and is now blocked with the ID `ticket`.
     /// Returns false if the session has ended.
     pub(crate) fn wait_under(&self, ticket: u64) -> bool {
-        let mut state = self.shared_session.0.borrow_mut();
+        let mut state = self.session.0.borrow_mut();
         if state.is_abandoned {
             return false;
         }
@@ -215,7 +215,7 @@ impl ReplyHandle {
 
     /// Records that the blocking command with the ID `ticket` is no longer blocked.
     pub(crate) fn wait_no_more(&self, ticket: u64) {
-        self.shared_session.0.borrow_mut().tickets.retain(|other| *other != ticket);
+        self.session.0.borrow_mut().tickets.retain(|other| *other != ticket);
     }
 }
 
@@ -228,8 +228,8 @@ impl Drop for ReplyHandle {
         let error =
             if self.kind.is_write() { Error::unknown(reason) } else { Error::not_applied(reason) };
         // The commands queued behind this one would never be started, so fail them too.
-        if self.shared_session.answer(self, Err(error.clone()), 0) {
-            self.shared_session.forget_held(&error);
+        if self.session.answer(self, Err(error.clone()), 0) {
+            self.session.forget_held(&error);
         }
     }
 }

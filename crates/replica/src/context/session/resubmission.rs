@@ -50,7 +50,7 @@ impl ReplyHandle {
     #[cold]
     pub(crate) fn keep_for_resubmission(&self, part: &[u8]) {
         if !has_scope(part) {
-            self.shared_session.0.borrow_mut().keep(self.number, self.kind, part.to_vec());
+            self.session.0.borrow_mut().keep(self.number, self.kind, part.to_vec());
         }
     }
 }
@@ -163,15 +163,15 @@ mod tests {
         entry::put_once(&mut part, b"client", 5, 0);
         AclPreconditions { acl_version: ACL_VERSION, scope }.put(&mut part);
         put(&mut part);
-        let shared_session = SharedSession::default();
-        let StartDecision::Go(reply_handle) = shared_session.enter(CommandKind::Write) else {
+        let session = SharedSession::default();
+        let StartDecision::Go(reply_handle) = session.enter(CommandKind::Write) else {
             panic!("it is held")
         };
         reply_handle.keep_for_resubmission(&part);
         reply_handle.answer(Err(Error::moved()), 0);
-        assert!(shared_session.take_resubmission().is_none(), "the answer is not collected yet");
-        assert!(shared_session.poll_answer(&mut Context::from_waker(Waker::noop())).is_ready());
-        shared_session.take_resubmission()
+        assert!(session.take_resubmission().is_none(), "the answer is not collected yet");
+        assert!(session.poll_answer(&mut Context::from_waker(Waker::noop())).is_ready());
+        session.take_resubmission()
     }
 
     #[test]
@@ -198,35 +198,33 @@ mod tests {
             part
         };
         let has_moved = |part: &[u8]| part.ends_with(b"moved");
-        let shared_session = SharedSession::default();
-        let StartDecision::Go(first) = shared_session.enter(CommandKind::Staged) else {
+        let session = SharedSession::default();
+        let StartDecision::Go(first) = session.enter(CommandKind::Staged) else {
             panic!("it is held")
         };
         for key in ["moved", "stays", "moved"] {
             let kind = CommandKind::Write;
-            let StartDecision::Hold(number) = shared_session.enter(kind) else {
-                panic!("it has started")
-            };
-            shared_session.hold(QueuedCommand {
+            let StartDecision::Hold(number) = session.enter(kind) else { panic!("it has started") };
+            session.hold(QueuedCommand {
                 number,
                 kind,
                 part: encode(key),
                 demand: WriteDemand::default(),
             });
         }
-        assert!(!shared_session.reject_moved(has_moved));
+        assert!(!session.reject_moved(has_moved));
         first.answer(Err(Error::moved()), 0);
-        assert!(shared_session.reject_moved(has_moved));
+        assert!(session.reject_moved(has_moved));
 
         let views = WideReadCounter::default();
-        let (reply_handle, part) = shared_session.release(false, &views).unwrap();
-        assert!(part == encode("stays") && shared_session.release(false, &views).is_none());
+        let (reply_handle, part) = session.release(false, &views).unwrap();
+        assert!(part == encode("stays") && session.release(false, &views).is_none());
         reply_handle.answer(Ok(Reply::Ok), 0);
         for (is_moved, is_kept) in [(true, false), (true, true), (false, false), (true, true)] {
             let answer = if is_moved { Err(Error::moved()) } else { Ok(Reply::Ok) };
-            let polled = shared_session.poll_answer(&mut Context::from_waker(Waker::noop()));
+            let polled = session.poll_answer(&mut Context::from_waker(Waker::noop()));
             assert_eq!(polled, Poll::Ready(answer));
-            assert_eq!(shared_session.take_resubmission().is_some(), is_kept);
+            assert_eq!(session.take_resubmission().is_some(), is_kept);
         }
     }
 

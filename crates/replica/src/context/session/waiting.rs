@@ -109,13 +109,12 @@ impl ReplicaContext {
     /// commands must never have been proposed or forwarded, or else have been
     /// [reclaimed](crate::commands::write::in_flight::InFlightWrites::reclaim).
     pub(crate) fn take_back(&mut self, commands: Vec<(ReplyHandle, Vec<u8>)>, since: Mono) {
-        let sessions = Vec::from_iter(
-            commands.iter().map(|(reply_handle, _)| reply_handle.shared_session.clone()),
-        );
+        let sessions =
+            Vec::from_iter(commands.iter().map(|(reply_handle, _)| reply_handle.session.clone()));
         for (mut reply_handle, part) in commands.into_iter().filter(|(it, _)| !it.is_placeholder) {
             reply_handle.answered = true;
             let ReplyHandle { number, kind, permit, .. } = reply_handle;
-            let state = &mut *reply_handle.shared_session.0.borrow_mut();
+            let state = &mut *reply_handle.session.0.borrow_mut();
             state.finish(&reply_handle, None);
             state.wait.is_unsorted |= state.held.back().is_some_and(|last| last.number > number);
             let demand = permit.demand();
@@ -135,7 +134,7 @@ impl ReplicaContext {
     /// Fails a command that has waited too long. The session's queued commands have waited behind
     /// it, and so do not get a timeout of their own.
     pub(crate) fn expire(&mut self, reply_handle: ReplyHandle, since: Mono, error: &Error) {
-        self.suspend(reply_handle.shared_session.clone(), since);
+        self.suspend(reply_handle.session.clone(), since);
         self.answer(reply_handle, Err(error.clone()));
     }
 

@@ -124,6 +124,6 @@ impl SharedSession {
 impl ReplyHandle {
     /// Returns whether a job queue worker has sent this command in the middle of a job.
     pub(crate) fn is_for_worker(&self) -> bool {
-        self.shared_session.0.borrow().is_for_worker(self.number, self.kind)
+        self.session.0.borrow().is_for_worker(self.number, self.kind)
     }
 }

@@ -14,15 +14,15 @@ const OWN: Scope = Scope::Slots { first: 8192, last: 16_383 };
 
 /// Sends `requests` as one pipeline. Each write has the idempotency key of its text.
 fn ask(world: &mut ReplicaFixture, requests: &[(Scope, &str)]) -> Vec<Answer> {
-    let shared_session = world.replica.open_session();
+    let session = world.replica.open_session();
     for (scope, line) in requests {
         let idempotency = Some(Idempotency { client: line.to_string().into(), sequence: 0 });
         let call = OwnedCall { idempotency, ..OwnedCall::new(line.split(' ')).unwrap() };
-        shared_session.set_scope((*scope).into());
-        world.replica.submit(&shared_session, &call.as_call());
+        session.set_scope((*scope).into());
+        world.replica.submit(&session, &call.as_call());
     }
     world.settle();
-    let answer = |_| match shared_session.poll_answer(&mut Context::from_waker(Waker::noop())) {
+    let answer = |_| match session.poll_answer(&mut Context::from_waker(Waker::noop())) {
         Poll::Ready(answer) => answer,
         Poll::Pending => panic!("no answer"),
     };

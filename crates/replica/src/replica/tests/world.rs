@@ -478,8 +478,8 @@ impl ReplicaFixture {
         self.work_off();
         self.show_status();
         let cx = &mut Context::from_waker(Waker::noop());
-        for (name, shared_session) in self.clients.clone() {
-            while let Poll::Ready(answer) = shared_session.poll_answer(cx) {
+        for (name, session) in self.clients.clone() {
+            while let Poll::Ready(answer) = session.poll_answer(cx) {
                 let text = answer.map_or_else(
                     |error| format!("({})", first_sentence(&error.to_string())),
                     |reply| show(&reply),
@@ -521,9 +521,9 @@ impl ReplicaFixture {
 
     /// Closes the connection of the current client.
     pub(super) fn hang_up(&mut self) {
-        let (_, shared_session) = self.clients.remove(self.current);
-        shared_session.abandon();
-        self.replica.session_left(&shared_session);
+        let (_, session) = self.clients.remove(self.current);
+        session.abandon();
+        self.replica.session_left(&session);
     }
 
     pub(super) fn command(&mut self, text: &str) {
@@ -531,20 +531,20 @@ impl ReplicaFixture {
     }
 
     pub(super) fn submit(&mut self, words: Vec<&str>) {
-        let shared_session = self.clients[self.current].1.clone();
+        let session = self.clients[self.current].1.clone();
         match (words[0], &mut self.multi) {
             ("MULTI", _) => self.multi = Some(Vec::new()),
             ("EXEC", multi) => {
                 let calls = multi.take().unwrap();
                 let transaction = Transaction { calls, ..Transaction::default() };
-                self.replica.submit_transaction(&shared_session, &transaction);
+                self.replica.submit_transaction(&session, &transaction);
             }
             (_, Some(multi)) => multi.push(OwnedCall::new(words).unwrap()),
             (_, None) => {
                 let call =
                     OwnedCall::new(&words).unwrap_or_else(|| panic!("{words:?}: no command"));
                 let call = Call { consistency: Consistency::Configured, ..call.as_call() };
-                self.replica.submit(&shared_session, &call);
+                self.replica.submit(&session, &call);
             }
         }
     }

@@ -197,24 +197,22 @@ fn a_large_batch_of_a_member_is_not_kept_waiting_by_this_nodes_own_writes() {
 
 /// Queues a write followed by a read, both from the same session.
 fn push_pair(writes: &mut PendingWrites, write: &[&str], read: &str) {
-    let shared_session = SharedSession::default();
-    let StartDecision::Go(reply_handle) = shared_session.enter(CommandKind::Write) else {
-        panic!("held")
-    };
+    let session = SharedSession::default();
+    let StartDecision::Go(reply_handle) = session.enter(CommandKind::Write) else { panic!("held") };
     let call = OwnedCall::new(write).unwrap();
     writes.push(Mono::default, 1, reply_handle, |out| entry::put_command(out, &call.as_call()));
     let kind = CommandKind::Read(Consistency::Linearizable, ReadSizeClass::Keys);
-    let StartDecision::Hold(number) = shared_session.enter(kind) else { panic!("it has to wait") };
+    let StartDecision::Hold(number) = session.enter(kind) else { panic!("it has to wait") };
     let mut part = Vec::new();
     entry::put_command(&mut part, &OwnedCall::new(["GET", read]).unwrap().as_call());
-    shared_session.hold(QueuedCommand {
+    session.hold(QueuedCommand {
         kind,
         number,
         part,
         demand: crate::context::admission::demand::WriteDemand::default(),
     });
     let (reply_handle, part) =
-        shared_session.release(writes.accepts_reads(), &WideReadCounter::default()).unwrap();
+        session.release(writes.accepts_reads(), &WideReadCounter::default()).unwrap();
     writes.place(PipelinedReadOrder::After, reply_handle, &part, None);
 }
 
