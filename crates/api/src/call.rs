@@ -120,6 +120,19 @@ impl Watch {
     pub fn of_import(step: u64) -> Self {
         Self { db: 0, key: Bytes::new(), revision: step, seen: Self::OF_IMPORT }
     }
+
+    /// A sentinel value of [`Watch::db`] that marks a watch on a lock instead of a Redis key.
+    pub const OF_LOCK: u8 = u8::MAX;
+
+    /// The first cluster format that evaluates a watch on a lock. In older formats, such a watch
+    /// names a database that does not exist, and therefore always aborts its transaction.
+    pub const LOCK_FORMAT: u64 = 7;
+
+    /// Creates a watch that aborts the transaction unless the versioned key `key` exists and has
+    /// the create revision `token`, like [`is_held`](crate::versioned::lock::is_held).
+    pub fn of_lock(key: Bytes, token: i64) -> Self {
+        Self { db: Self::OF_LOCK, key, revision: token.cast_unsigned(), seen: 0 }
+    }
 }
 
 /// MULTI/EXEC: commands that take effect together, or not at all when a watched key has changed.

@@ -317,7 +317,7 @@ impl Keyspace {
     ) -> Result<bool, EngineError> {
         let now_ms = self.entry().moment.timestamp_ms;
         for watch in watches {
-            if watch.db >= DATABASES || !watch::holds(&self.store, now_ms, watch)? {
+            if !watch::holds(&self.store, now_ms, watch)? {
                 return Ok(false);
             }
         }

@@ -20,9 +20,10 @@ mod writer;
 use quorate_api::versioned::parse::{self, Lease, RANGES_FORMAT};
 use quorate_api::versioned::{ALARM_RAISED, Refusal, Response as _};
 use quorate_api::{Args, CommandId as Id, Reply, command};
+use quorate_engine::EngineError;
 
 pub(crate) use self::history::clean;
-pub(crate) use self::read_set::needs;
+pub(crate) use self::read_set::{lock_record, needs};
 use self::view::View;
 pub(crate) use self::waiting::AwaitedChanges;
 pub use self::waiting::VERSIONED_KEYS;
@@ -32,6 +33,7 @@ use crate::context::reading::ReadContext;
 use crate::context::stop::{EarlyExit, Outcome};
 use crate::layout::system_space::cluster_format;
 use crate::layout::versioned_state::State;
+use crate::store::Store;
 
 const FOREIGN: &str = "the versioned keys are in the root";
 
@@ -39,6 +41,19 @@ impl From<Refusal> for EarlyExit {
     fn from(refusal: Refusal) -> Self {
         Self::Answer(refusal.into())
     }
+}
+
+/// Returns true if the lock holder's `key` exists and has the create revision `token`.
+///
+/// The lease is irrelevant: the next contender acquires the lock only after this key is deleted,
+/// even if the lease has expired earlier.
+pub(crate) fn is_lock_held(store: &Store, key: &[u8], token: i64) -> Result<bool, EngineError> {
+    // The records are incomplete during an import, and obsolete if another group owns them.
+    if store.system.versioned.is_importing || store.system.databases.get().has_foreign_versioned() {
+        return Ok(false);
+    }
+    let Some(record) = store.engine().get(lock_record(key).as_slice())? else { return Ok(false) };
+    Ok(layout::Head::of(&record)?.create_revision == token)
 }
 
 /// Executes a write of versioned keys; `None` for any other command.

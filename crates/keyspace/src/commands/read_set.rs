@@ -217,6 +217,9 @@ pub(crate) fn needs_of(access: &Access<'_>, databases: &Databases, needs: &mut V
             read(space::meta(databases.row(db).physical, key), false);
             read(tombstones::tombstone_key(db, key), false);
         }
+        Access::Watch { db: quorate_api::Watch::OF_LOCK, key } => {
+            read(versioned::lock_record(key), false);
+        }
         Access::Once { client, sequence } if client.len() <= IDEMPOTENCY_KEY_BYTES_MAX => {
             read(system_space::once_key(client, sequence), false);
         }

@@ -8,10 +8,12 @@
 //! is never missed.
 
 use quorate_api::Watch;
+use quorate_api::limits::DATABASES;
 use quorate_engine::EngineError;
 
 use crate::store::Store;
 use crate::store::tombstones::tombstone;
+use crate::versioned;
 
 /// A watched key, borrowed.
 #[derive(Clone, Copy, Debug)]
@@ -34,6 +36,12 @@ impl<'a> From<&'a Watch> for WatchRef<'a> {
 
 /// True when the watched key has not changed since it was watched.
 pub(crate) fn holds(store: &Store, now_ms: u64, watch: WatchRef<'_>) -> Result<bool, EngineError> {
+    if watch.db == Watch::OF_LOCK && store.format() >= Watch::LOCK_FORMAT {
+        return versioned::is_lock_held(store, watch.key, watch.revision.cast_signed());
+    }
+    if watch.db >= DATABASES {
+        return Ok(false);
+    }
     if watch.seen == Watch::OF_IMPORT && store.format() >= 3 {
         return Ok(crate::system::import::last_step(store.engine())? == watch.revision);
     }

@@ -41,6 +41,11 @@ pub(crate) fn needs(id: Id, args: Args<'_>, need: &mut dyn FnMut(KeyBuf)) {
     }
 }
 
+/// Returns the record that a watch on the lock holder's `key` reads.
+pub(crate) fn lock_record(key: &[u8]) -> KeyBuf {
+    layout::present(key)
+}
+
 /// True for a command on versioned keys that reads records which its arguments don't name. Only
 /// a dry run can bring those into memory.
 pub(crate) fn reads_unnamed_records(store: &Store, id: Id, args: Args<'_>) -> bool {

@@ -12,7 +12,7 @@ use quorate_consensus::peers::Formats;
 /// The range of cluster formats that this version supports.
 ///
 /// Formats 1 to 6 are released and must not change. Any change to replicated state needs format 7.
-pub const FORMATS: Formats = Formats { lowest: 1, highest: 6 };
+pub const FORMATS: Formats = Formats { lowest: 1, highest: 7 };
 
 /// The key of the system record that stores the format. Without the record, the format is 1.
 pub(crate) const RECORD: &[u8] = quorate_keyspace::CLUSTER_FORMAT;

@@ -158,3 +158,31 @@ fn other_keys_rarely_share_a_bucket() {
     });
     assert!(aborted.count() <= 3);
 }
+
+/// Creates the versioned key `lock/1`, and returns a watch on it. `revision` is the expected token.
+fn lock(play: &mut TestKeyspace, revision: u64) -> WatchRef<'static> {
+    play.run("VKV.PUT lock/1 holder");
+    WatchRef { db: Watch::OF_LOCK, key: b"lock/1", revision, seen: 0 }
+}
+
+#[test]
+fn a_watch_on_a_lock_holds_until_the_holders_key_is_deleted() {
+    let mut play = TestKeyspace::in_format(7);
+    let first = lock(&mut play, 2);
+    for line in ["VKV.PUT lock/1 proclaimed", "SET lock/1 unrelated", "FLUSHALL", "SWAPDB 0 1"] {
+        play.run(line);
+        assert!(holds(&mut play, first), "{line}");
+    }
+    play.run("VKV.DEL lock/1");
+    assert!(!holds(&mut play, first));
+    assert!(!holds(&mut play, WatchRef { revision: 0, ..first }));
+    let second = lock(&mut play, 5);
+    assert_eq!((holds(&mut play, first), holds(&mut play, second)), (false, true));
+}
+
+#[test]
+fn a_watch_on_a_lock_always_aborts_in_format_6() {
+    let mut play = TestKeyspace::in_format(6);
+    let watch = lock(&mut play, 2);
+    assert!(!holds(&mut play, watch));
+}

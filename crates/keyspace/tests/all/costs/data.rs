@@ -9,7 +9,7 @@ use quorate_keyspace::{Budget, CLUSTER_FORMAT, EntryContext, Keyspace};
 use crate::costs::counting::{Cost, CountingEngine};
 
 /// The newest cluster format: older ones must write as they always did.
-const FORMAT: u8 = 6;
+const FORMAT: u8 = 7;
 
 pub(crate) struct Fixture {
     keyspace: Keyspace,
