@@ -9,7 +9,9 @@
     reason = "programs of users, who have real files and ports, and rules of their own"
 )]
 
+mod advice;
 mod blocking;
+mod conditions;
 mod matches;
 mod operations;
 mod stream_traits;

@@ -12,6 +12,7 @@ use quorate_env::real::thread;
 use quorate_node::Config;
 use quorate_offline::backup::{self as offline, BlockReader};
 
+use crate::advice::translate;
 use crate::blocking;
 use crate::error::{BackupError, Error, OpenError};
 use crate::requests::StoreRequest;
@@ -72,7 +73,7 @@ pub(crate) fn copy(backup: Backup, writer: &mut dyn Write) -> Result<(), BackupE
             Err(Error::stopped("the node stopped before the backup was complete").into())
         }
         Err(error) => {
-            Err(Error::NotApplied { reason: error.to_string().into(), hint: None }.into())
+            Err(Error::NotApplied { reason: translate(error.to_string()), hint: None }.into())
         }
     }
 }
@@ -124,7 +125,7 @@ pub(crate) async fn restore(
     };
     let mut thread = thread("quorate-restore", main).map_err(OpenError::Thread)?;
     let outcome = thread.ended().await.unwrap_or_else(|| Err("the restore has panicked".into()));
-    outcome.map_err(|reason| OpenError::NotRestored { reason })
+    outcome.map_err(|reason| OpenError::NotRestored { reason: translate(reason).into_owned() })
 }
 
 /// Reads and returns the start of a backup. Fails if the backup has shards, because an embedded

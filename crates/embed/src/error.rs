@@ -4,7 +4,9 @@
 use std::borrow::Cow;
 
 use quorate_api::ReplyError;
+use quorate_node::StartError;
 
+use crate::advice::{translate, translate_in_place};
 use crate::server::ServeError;
 
 /// The error of a failed operation. Use [`Error::kind`] to decide how to handle it.
@@ -109,21 +111,29 @@ impl Error {
     }
 
     pub(crate) fn stopped(reason: impl Into<Cow<'static, str>>) -> Self {
-        Self::Stopped { reason: reason.into() }
+        Self::Stopped { reason: translate(reason) }
     }
 
     pub(crate) fn unknown(reason: impl Into<Cow<'static, str>>) -> Self {
-        Self::Unknown { reason: reason.into() }
+        Self::Unknown { reason: translate(reason) }
+    }
+
+    pub(crate) fn rejected(error: ReplyError) -> Self {
+        Self::Rejected(ReplyError { message: translate(error.message), ..error })
     }
 }
 
 impl From<quorate_api::Error> for Error {
     fn from(error: quorate_api::Error) -> Self {
         match error {
-            quorate_api::Error::NotApplied { reason, hint } => Self::NotApplied { reason, hint },
-            quorate_api::Error::Unknown { reason } => Self::Unknown { reason },
-            quorate_api::Error::Overloaded { reason } => Self::Overloaded { reason },
-            quorate_api::Error::Stopped { reason } => Self::Stopped { reason },
+            quorate_api::Error::NotApplied { reason, hint } => {
+                Self::NotApplied { reason: translate(reason), hint }
+            }
+            quorate_api::Error::Unknown { reason } => Self::unknown(reason),
+            quorate_api::Error::Overloaded { reason } => {
+                Self::Overloaded { reason: translate(reason) }
+            }
+            quorate_api::Error::Stopped { reason } => Self::stopped(reason),
         }
     }
 }
@@ -133,8 +143,8 @@ impl From<quorate_api::Error> for Error {
 #[non_exhaustive]
 pub enum OpenError {
     /// The node cannot listen on its port or cannot use its data directory. No data was changed.
-    #[error(transparent)]
-    Serve(#[from] ServeError),
+    #[error("{}", translate(.0.to_string()))]
+    Serve(ServeError),
     /// The node's thread could not be created, or panicked during startup.
     #[error("can't start the node's thread: {0}")]
     Thread(std::io::Error),
@@ -165,6 +175,21 @@ pub enum OpenError {
         /// What is wrong with the backup or with the node's storage.
         reason: String,
     },
+}
+
+impl From<ServeError> for OpenError {
+    fn from(mut error: ServeError) -> Self {
+        // `Debug` prints these fields, as it does when `main` returns the error.
+        if let ServeError::Node(
+            StartError::Usage(text)
+            | StartError::Snapshot(text)
+            | StartError::AloneWithDamage(text),
+        ) = &mut error
+        {
+            translate_in_place(text);
+        }
+        Self::Serve(error)
+    }
 }
 
 /// The error returned when [`crate::Store::backup`] fails.

@@ -327,7 +327,7 @@ impl Store {
         let multi = Transaction::new().command(set).command([b"REVISIONS".as_slice(), &put.key]);
         let replies = self.transaction(multi).await?.unwrap_or_default();
         let (set, current) = match replies.as_slice() {
-            [Reply::Error(error), _] => return Err(Error::Rejected(error.clone())),
+            [Reply::Error(error), _] => return Err(Error::rejected(error.clone())),
             [set, Reply::Array(revisions)] => match revisions.first() {
                 Some(current) => (set, revision(current)?),
                 None => return Err(odd(&Reply::Array(replies))),

@@ -4,6 +4,7 @@
 //! items of this crate are for the binary and the simulator.
 
 pub mod address;
+mod advice;
 mod audit;
 mod backup;
 pub mod blocking;

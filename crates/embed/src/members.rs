@@ -261,7 +261,7 @@ impl Store {
         let timeout = self.request_timeout();
         match self.ask(|answer| StoreRequest::Administer(change, timeout, answer)).await?? {
             AdminReply::Refused(reason) => match Reply::err(reason) {
-                Reply::Error(error) => Err(Error::Rejected(error)),
+                Reply::Error(error) => Err(Error::rejected(error)),
                 _ => Ok(()),
             },
             _ => Ok(()),

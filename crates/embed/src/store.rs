@@ -12,6 +12,7 @@ use quorate_api::limits::{DATABASES, IDEMPOTENCY_KEY_BYTES_MAX};
 use quorate_api::{Consistency, Idempotency, OwnedArgs, OwnedCall, Reply, Status};
 use tokio::sync::oneshot;
 
+use crate::advice;
 use crate::delivery::AckTracker;
 use crate::end::SharedStopReason;
 use crate::error::Error;
@@ -32,6 +33,8 @@ pub(crate) struct NodeThreadChannel {
     /// that it is unique in the cluster.
     client: Bytes,
     sequence: AtomicU64,
+    /// The highest cluster format that the node has reported. The format never decreases.
+    format: AtomicU64,
     ending: SharedStopReason,
     /// True if the node uses an in-process network, where node names serve as addresses.
     by_name: bool,
@@ -74,7 +77,8 @@ impl Store {
         plan: &NodeStartConfig,
     ) -> Self {
         let (sequence, by_name) = (AtomicU64::new(0), plan.by_name);
-        let link = NodeThreadChannel { requests, client, sequence, ending, by_name };
+        let format = AtomicU64::new(0);
+        let link = NodeThreadChannel { requests, client, sequence, format, ending, by_name };
         let options = RequestOptions {
             consistency: Consistency::Configured,
             timeout: TIMEOUT,
@@ -177,8 +181,7 @@ impl Store {
             Error::invalid(format!("unknown command {:?}", String::from_utf8_lossy(name)))
         })?;
         if !(spec.is_read() || spec.is_write()) {
-            let text = format!("{} is not available in the library; use a Redis client", spec.name);
-            return Err(Error::invalid(text));
+            return Err(Error::invalid(advice::unavailable(spec)));
         }
         self.call(args).await
     }
@@ -253,9 +256,24 @@ impl Store {
             _ => self.ask(|answer| StoreRequest::Execute(submission, timeout, answer)).await,
         }??;
         match reply {
-            Reply::Error(error) => Err(Error::Rejected(error)),
+            Reply::Error(error) => Err(Error::rejected(error)),
             reply => Ok(reply),
         }
+    }
+
+    /// Returns true if the cluster has at least the format `wanted`.
+    pub(crate) async fn has_format(&self, wanted: u64) -> Result<bool, Error> {
+        if self.link.format.load(Ordering::Relaxed) >= wanted {
+            return Ok(true);
+        }
+        let mut format = self.status().await?.format;
+        if format < wanted {
+            // The node may not have applied the upgrade yet. The read makes the node catch up.
+            self.consistency(Consistency::Linearizable).command(["EXISTS", ""]).await?;
+            format = self.status().await?.format;
+        }
+        self.link.format.fetch_max(format, Ordering::Relaxed);
+        Ok(format >= wanted)
     }
 
     /// The time limit of a request, including its retries.
@@ -317,7 +335,8 @@ impl Store {
     pub async fn status(&self) -> Result<Status, Error> {
         let answer =
             self.ask(|answer| StoreRequest::Await(Box::new(|_| true), Duration::ZERO, answer));
-        answer.await.map(|status| status.unwrap_or_else(|status| *status)).map_err(not_changed)
+        let status = answer.await.map_err(not_changed)?.unwrap_or_else(|status| *status);
+        Ok(advice::translate_status(status))
     }
 
     /// Waits until this node's status satisfies `condition`, and returns that status.
@@ -342,7 +361,8 @@ impl Store {
         let timeout = self.options.timeout;
         let answer =
             self.ask(|answer| StoreRequest::Await(Box::new(condition), timeout, answer)).await;
-        answer.map_err(not_changed)?.map_err(|status| match status.stopped {
+        let found = answer.map_err(not_changed)?.map(advice::translate_status);
+        found.map_err(|status| match status.stopped {
             Some(reason) => Error::stopped(reason),
             None => Error::NotApplied {
                 reason: format!("the node's status did not meet the condition within {timeout:?}")

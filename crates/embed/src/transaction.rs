@@ -3,12 +3,13 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_api::{OwnedArgs, Reply, Watch};
+use quorate_api::{ErrorCode, OwnedArgs, Reply, ReplyError, Watch};
 
 use crate::error::Error;
 use crate::kv::{Revision, odd, ttl_ms};
 use crate::requests::CommandOrTransaction;
 use crate::store::Store;
+use crate::versioned::Lock;
 
 /// A list of commands that execute atomically if all of the transaction's conditions hold. If any
 /// condition fails, no command executes. Pass the transaction to [`Store::transaction`].
@@ -37,11 +38,12 @@ pub struct Transaction {
     error: Option<Error>,
 }
 
-/// A condition on the revisions of keys, which must hold for a transaction to execute.
+/// A condition on the revisions of keys or on a lock, which must hold for a transaction to execute.
 #[derive(Clone, Debug)]
 enum WatchCondition {
     Key { key: Bytes, revision: u64, seen: u64 },
     Watched(Watched),
+    Lock { key: Bytes, token: i64 },
 }
 
 /// The revisions that a set of keys had when [`Store::watch`] was called. Pass this value to
@@ -56,7 +58,14 @@ pub struct Watched {
 /// A value for `Watch::seen` (the revision at which a watched key was read) that is later than any
 /// real revision. With this value, a transaction requires only that the key is absent when the
 /// transaction executes, even if the key was created and deleted before.
-const WHENEVER: u64 = u64::MAX;
+///
+/// The highest value is reserved: it makes the cluster check an import's progress, not the key.
+const WHENEVER: u64 = Watch::OF_IMPORT - 1;
+
+/// The error for a condition on a lock in a cluster that cannot evaluate the condition yet.
+const LOCKS_NEED_UPGRADE: &str = "Transaction::require_held is unavailable until every member of \
+    the cluster runs version 0.7.0 or later: upgrade the other members, and start any that are \
+    stopped";
 
 impl Transaction {
     /// Creates a transaction without commands or conditions.
@@ -81,6 +90,22 @@ impl Transaction {
     #[must_use]
     pub fn require_unchanged(mut self, watched: &Watched) -> Self {
         self.watches.push(WatchCondition::Watched(watched.clone()));
+        self
+    }
+
+    /// Adds the condition that `lock`, which can also be the leadership of an election, is still
+    /// held. The cluster evaluates the condition atomically with the commands, so a holder that was
+    /// paused cannot write after its successor has acquired the lock.
+    ///
+    /// The condition is equivalent to [`Lock::is_held`], and works in every database. It becomes
+    /// false permanently when the cluster deletes the holder's key, which can be later than
+    /// [`Lock::lost`] completes. Acquiring the lock again does not make the old condition true.
+    ///
+    /// [`Store::transaction`] fails with [`Error::Rejected`] until every member of the cluster runs
+    /// version 0.7.0 or later.
+    #[must_use]
+    pub fn require_held(mut self, lock: &Lock) -> Self {
+        self.watches.push(WatchCondition::Lock { key: lock.key().clone(), token: lock.token() });
         self
     }
 
@@ -144,6 +169,9 @@ impl Transaction {
                 WatchCondition::Key { key, revision, seen } => {
                     watches.push(Watch { db, key: key.clone(), revision: *revision, seen: *seen });
                 }
+                WatchCondition::Lock { key, token } => {
+                    watches.push(Watch::of_lock(key.clone(), *token));
+                }
                 WatchCondition::Watched(watched) if watched.db != db => {
                     return Err(Error::invalid(
                         "the keys were watched in another database; use the same database for \
@@ -188,6 +216,13 @@ impl Store {
                 call.spec.name
             );
             return Err(Error::invalid(text));
+        }
+        // In an older format, the cluster would abort the transaction as if the lock were lost.
+        if watches.iter().any(|watch| watch.db == Watch::OF_LOCK)
+            && !self.has_format(Watch::LOCK_FORMAT).await?
+        {
+            let message = LOCKS_NEED_UPGRADE.into();
+            return Err(Error::Rejected(ReplyError { code: ErrorCode::Err, message }));
         }
         let multi = quorate_api::Transaction { watches, calls, idempotency: self.name()? };
         match self.execute(CommandOrTransaction::Transact(multi)).await? {

@@ -270,7 +270,7 @@ impl Node {
             Err(error) => {
                 return Ok(AdminReply::Refused(format!(
                     "{addr} can't be reached as a peer: {error}. Start the new node first, as in: \
-                     quorate serve --id NAME --listen {addr} --data-dir DIR"
+                     `quorate serve --id NAME --listen {addr} --data-dir DIR`"
                 )));
             }
         };

@@ -112,7 +112,7 @@ fn a_voter_takes_nobodys_place_and_is_made_no_learner_by_adding_it_and_that_is_s
         for store in [n1.store(), n3.store()] {
             assert_rejected(store.replace_member("n3", "n2", "n2").await, "is already a voter");
             assert_rejected(store.replace_member("n2", "n2", "n2").await, "replace itself");
-            assert_rejected(store.add_learner("n2", "n2").await, "quorate member demote n2");
+            assert_rejected(store.add_learner("n2", "n2").await, "`Store::demote_member` for n2");
             // Adding n2 succeeds, because n2 is already a member.
             store.add_member("n2", "n2").await.unwrap();
         }

@@ -162,7 +162,8 @@ impl Lock {
     }
 
     /// Returns a condition that is true only while this guard holds the lock. Add the condition to
-    /// a [`Txn`](super::Txn) to prevent writes after the lock is lost.
+    /// a [`Txn`](super::Txn) to prevent writes after the lock is lost. For Redis keys, use
+    /// [`Transaction::require_held`](crate::Transaction::require_held).
     pub fn is_held(&self) -> Compare {
         lock::is_held(&self.held.key, self.held.token)
     }
