@@ -9,17 +9,6 @@ use std::time::Duration;
 pub use self::table::*;
 use crate::size;
 
-/// The current values of the settings that a node's Raft groups use.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct LiveSettings {
-    /// The memory limit for the data, or `u64::MAX` for no limit.
-    pub max_memory_bytes: u64,
-    /// The limit on the history of versioned keys, or `None` for the default.
-    pub history_bytes: Option<u64>,
-    /// How long writes wait for a running script before they are rejected. Zero disables the limit.
-    pub busy_reply_threshold: Duration,
-}
-
 /// Accesses one field of [`LiveSettings`] as a number of bytes or milliseconds. A size of 0 means
 /// that the setting has no value.
 #[derive(Clone, Copy, Debug)]
@@ -83,14 +72,14 @@ pub struct Definition {
     pub target: Target,
     /// The flag's default. Empty if there is none, or if the default depends on the machine.
     pub default: &'static str,
-    /// The description of a setting that has no flag. The binary holds the help of a flag, because
-    /// that help mentions other flags, which a program that embeds the library does not have.
-    pub help: Option<&'static str>,
+    /// The placeholder for the flag's value in the help, or `None` if the setting has no flag.
+    pub placeholder: Option<&'static str>,
+    /// The description, which only the binary shows. It may therefore mention flags.
+    pub help: &'static str,
 }
 
 impl Definition {
-    /// A setting that is a flag of `quorate serve`.
-    const fn flag(name: &'static str, target: Target) -> Self {
+    const fn new(name: &'static str, help: &'static str, target: Target) -> Self {
         Self {
             name,
             redis_name: None,
@@ -99,13 +88,24 @@ impl Definition {
             kind: Kind::Custom,
             target,
             default: "",
-            help: None,
+            placeholder: None,
+            help,
         }
+    }
+
+    /// A setting that is a flag of `quorate serve`.
+    const fn flag(
+        name: &'static str,
+        placeholder: &'static str,
+        help: &'static str,
+        target: Target,
+    ) -> Self {
+        Self { placeholder: Some(placeholder), ..Self::new(name, help, target) }
     }
 
     /// A Redis setting that has no flag.
     const fn config(name: &'static str, help: &'static str, target: Target) -> Self {
-        Self { help: Some(help), ..Self::flag(name, target) }.in_redis(name)
+        Self::new(name, help, target).in_redis(name)
     }
 
     const fn in_redis(self, name: &'static str) -> Self {

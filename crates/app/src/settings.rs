@@ -17,26 +17,25 @@ pub(crate) mod tls;
 pub(crate) mod tool;
 
 use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use quorate::address::{self, Address};
-use quorate::guard::rules::{
-    CACHE_BYTES_MIN, Conflict, INITIAL_MEMBERS, SEGMENT_BYTES, SNAPSHOT_LOG_BYTES, TICK,
-};
+use quorate::guard::rules::{CACHE_BYTES_MIN, Conflict, INITIAL_MEMBERS};
 use quorate::guard::{AuthConfig, check_name};
 use quorate::tls::{MemberFiles, Tls};
-use quorate::{AuditLog, JoinMode, Pace, Secret, ServerConfig};
-use quorate_api::duration::{self, MILLISECOND, SECOND};
-use quorate_api::limits::{TXN_OPS_MAX, TXN_OPS_RAISED_MAX};
-use quorate_api::{Consistency, EvictionPolicy, size};
+use quorate::{AuditLog, JoinMode, Secret, ServerConfig};
+use quorate_api::duration::{self, SECOND};
+use quorate_api::size;
 use quorate_backup::Plan;
 use quorate_env::real::memory;
-use quorate_node::live_settings;
+use quorate_node::config::set_live_settings;
 use quorate_node::shards::NodeShardingRole;
 use tracing_subscriber::EnvFilter;
 
 use crate::commands::backup;
 use crate::failure::Failure;
+use crate::flags::SERVE;
 use crate::serve::logging::{Format, Logging};
 use crate::settings::layers::{Layers, items, truth};
 use crate::settings::listeners::Addresses;
@@ -79,11 +78,8 @@ pub(crate) const PLAIN_PORTS: &str = "plain ports";
 pub(crate) const PRIVATE_SECRET: &str = "private cluster secret";
 
 const MB: u64 = 1 << 20;
-const PERIOD: std::ops::RangeInclusive<Duration> = SECOND..=Duration::from_hours(24 * 1_000_000);
-const THREADS: std::ops::RangeInclusive<u64> = 0..=64;
-const TXN_OPS: std::ops::RangeInclusive<u64> = TXN_OPS_MAX as u64..=TXN_OPS_RAISED_MAX as u64;
-const SHARDS: std::ops::RangeInclusive<u64> = 0..=quorate_api::limits::MACHINE_SHARDS_MAX as u64;
-const SOCKET_MODES: &[(&str, u32)] = &[("owner", 0o600), ("group", 0o660), ("all", 0o666)];
+const PERIOD: RangeInclusive<Duration> = SECOND..=Duration::from_hours(24 * 1_000_000);
+const SHARDS: RangeInclusive<u64> = 0..=quorate_api::limits::MACHINE_SHARDS_MAX as u64;
 
 impl Settings {
     /// Checks the settings in `layers`.
@@ -99,7 +95,6 @@ impl Settings {
             Some(given) => Some(given.text.to_owned()),
             None => layers.parse("password-file", secret::password)?,
         };
-        server.node.unlock = layers.is_on("unlock")?;
         let cluster_secret = layers.parse("cluster-secret-file", secret::cluster_secret)?;
         let tls = tls::of_node(layers)?;
         let auth_config = AuthConfig {
@@ -115,27 +110,27 @@ impl Settings {
         server.node.peer_addr = addresses.peer_addr;
         let private = layers.get(PRIVATE_SECRET).map(|given| given.text.into());
         server.node.secret = secrets(layers, cluster_secret.or(private))?;
-        joining(layers, &mut server)?;
+        server.node.entrance = entrance(layers)?;
+        for flag in SERVE.flags() {
+            if let Some(set) = flag.setter {
+                layers.parse(flag.name, |text| set(&mut server.node, text))?;
+            }
+        }
+        if server.node.bootstrap_needs_permit
+            && !matches!(server.node.entrance, JoinMode::Expect(_))
+            && let Some(given) = layers.get("bootstrap-needs-permit")
+        {
+            return Err(given.refused("this setting requires a --bootstrap-expect of 2 or more"));
+        }
         if let Some(conflict) = Conflict::all_in(&server).first() {
             return Err(Failure::usage(explain(*conflict)));
         }
-        for_clients(layers, &mut server)?;
-        server.node.history_time = layers.require("history-time", period, "specify a duration")?;
+        server.connections_max = live::connections(layers)?;
         let cache_bytes = layers.parse("cache-size", cache_size)?.unwrap_or_default();
         if layers.parse("engine", on_disk)? == Some(true) {
             server.node.keep_on_disk(cache_bytes);
         }
-        live_settings::write(&mut server.node, live::of_node(layers)?);
-        let policy =
-            layers.parse("max-memory-policy", |text| choice(text, EvictionPolicy::NAMES))?;
-        server.node.eviction_policy = policy.unwrap_or_default();
-        set(layers, "snapshot-log-size", SNAPSHOT_LOG_BYTES, &mut server.node.snapshot_log_bytes)?;
-        set(layers, "segment-size", SEGMENT_BYTES, &mut server.node.segment_bytes)?;
-        let tick =
-            layers.parse("tick-ms", |text| duration::parse(text, Some(MILLISECOND), TICK))?;
-        if let Some(tick) = tick {
-            server.node.pace = Pace { tick, ..Pace::default() };
-        }
+        set_live_settings(&mut server.node, live::of_node(layers)?);
         let logging = Logging {
             filter: live::log_filter(layers)?,
             format: layers
@@ -149,27 +144,6 @@ impl Settings {
         let stop_on_eof = layers.is_on("stop-on-eof")?;
         Ok(Self { server, tls, members, audit, backups, logging, stop_on_eof })
     }
-}
-
-/// Applies the settings that determine how this node bootstraps or joins a cluster.
-fn joining(layers: &Layers, server: &mut ServerConfig) -> Result<(), Failure> {
-    server.node.entrance = entrance(layers)?;
-    server.node.bootstrap_needs_permit = layers.is_on("bootstrap-needs-permit")?;
-    if server.node.bootstrap_needs_permit
-        && !matches!(server.node.entrance, JoinMode::Expect(_))
-        && let Some(given) = layers.get("bootstrap-needs-permit")
-    {
-        return Err(given.refused("this setting requires a --bootstrap-expect of 2 or more"));
-    }
-    server.node.seeds = addrs(layers, "peers")?;
-    server.node.sharding = match layers.parse("shards", shards)? {
-        Some(shards @ 1..) => NodeShardingRole::Root { shards },
-        Some(0) | None => NodeShardingRole::None,
-    };
-    server.node.learner = layers.is_on("learner")?;
-    server.node.zone = layers.parse("zone", id)?.unwrap_or_default();
-    server.node.replace_lost = layers.is_on("replace-lost")?;
-    Ok(())
 }
 
 /// Explains a conflict between settings in terms of the flags.
@@ -190,55 +164,12 @@ fn explain(conflict: Conflict) -> &'static str {
     }
 }
 
-/// Applies the settings that determine how clients are served.
-fn for_clients(layers: &Layers, server: &mut ServerConfig) -> Result<(), Failure> {
-    if let Some(consistency) = layers.parse("read-mode", read_mode)? {
-        server.node.consistency = consistency;
-    }
-    server.connections_max = live::connections(layers)?;
-    if let Some(threads) = layers.parse("io-threads", |text| number(text, THREADS))? {
-        server.node.io_threads = usize::try_from(threads).unwrap_or(usize::MAX);
-    }
-    server.node.front_threads = layers.parse("front-threads", front_threads)?.flatten();
-    server.node.metrics_addr =
-        layers.parse("metrics-listen", Address::parse)?.map(|address| address.to_string());
-    if let Some(ops) = layers.parse("max-txn-ops", |text| number(text, TXN_OPS))? {
-        server.node.txn_ops_max = usize::try_from(ops).unwrap_or(usize::MAX);
-    }
-    server.node.watch_progress_interval =
-        layers.require("watch-progress-interval", period, "specify an interval")?;
-    server.node.unix_socket = layers.parse("unix-socket", path::resolve)?.map(Into::into);
-    if let Some(mode) = layers.parse("unix-socket-access", |text| choice(text, SOCKET_MODES))? {
-        server.node.unix_socket_mode = mode;
-    }
-    server.node.always_primary = layers.is_on("always-primary")?;
-    server.node.inherits_always_primary = layers.get("always-primary").is_none();
-    server.node.initial_always_primary = layers.is_on("initial-always-primary")?;
-    server.node.cluster_mode = layers.is_on("cluster-mode")?;
-    server.node.cluster_direct_routing = layers.is_on("cluster-direct-routing")?;
-    if let Some(name) = layers.parse("master-name", id)? {
-        server.node.master_name = name;
-    }
-    Ok(())
-}
-
-/// Parses the value of `--front-threads`. Returns `None` for `auto`.
-fn front_threads(text: &str) -> Result<Option<usize>, String> {
-    if text.eq_ignore_ascii_case("auto") {
-        return Ok(None);
-    }
-    let threads = number(text, THREADS).map_err(|why| format!("{why}, or auto"))?;
-    Ok(Some(usize::try_from(threads).unwrap_or(usize::MAX)))
-}
-
 /// Parses the list of addresses in the setting `name`.
 ///
 /// # Errors
 /// An item is not a valid address.
 pub(crate) fn addrs(layers: &Layers, name: &str) -> Result<Vec<String>, Failure> {
-    let Some(given) = layers.get(name) else { return Ok(Vec::new()) };
-    let addrs = items(given.text).map(other_node);
-    addrs.collect::<Result<_, _>>().map_err(|advice| given.refused(&advice))
+    Ok(layers.parse(name, other_nodes)?.unwrap_or_default())
 }
 
 /// Parses the join mode. Bootstrapping and joining are mutually exclusive, so both come from the
@@ -263,8 +194,7 @@ fn entrance(layers: &Layers) -> Result<JoinMode, Failure> {
     let Some(join) = join else {
         return Ok(if bootstraps { JoinMode::Bootstrap } else { JoinMode::Wait });
     };
-    let members: Result<Vec<String>, String> = items(join.text).map(other_node).collect();
-    let members = members.map_err(|advice| join.refused(&advice))?;
+    let members = join.parse(other_nodes)?;
     match (bootstraps, members.is_empty()) {
         (true, false) => Err(join.refused(
             "a node either creates a cluster (--bootstrap) or joins one (--join); leave one of \
@@ -282,6 +212,17 @@ fn entrance(layers: &Layers) -> Result<JoinMode, Failure> {
 /// The text is not a number, or is too high.
 pub(crate) fn shards(text: &str) -> Result<u16, String> {
     number(text, SHARDS).map(|shards| u16::try_from(shards).unwrap_or(u16::MAX))
+}
+
+/// Parses a number of shards into the role of the node's root member.
+///
+/// # Errors
+/// The text is not a number, or is too high.
+pub(crate) fn sharding(text: &str) -> Result<NodeShardingRole, String> {
+    Ok(match shards(text)? {
+        0 => NodeShardingRole::None,
+        shards => NodeShardingRole::Root { shards },
+    })
 }
 
 /// Parses a shard number, where 0 is the root group.
@@ -314,16 +255,20 @@ pub(crate) fn other_node(text: &str) -> Result<String, String> {
     Address::parse_reachable(&whole).map(|address| address.to_string())
 }
 
+/// Parses a list of addresses of other nodes.
+///
+/// # Errors
+/// An item is not an address that can be connected to.
+pub(crate) fn other_nodes(text: &str) -> Result<Vec<String>, String> {
+    items(text).map(other_node).collect()
+}
+
 /// Whether the engine of this name keeps data on the disk.
 ///
 /// # Errors
 /// There is no such engine.
 pub(crate) fn on_disk(text: &str) -> Result<bool, String> {
     choice(text, &[("memory", false), ("disk", true)])
-}
-
-fn read_mode(text: &str) -> Result<Consistency, String> {
-    choice(text, &[("linearizable", Consistency::Linearizable), ("lease", Consistency::Lease)])
 }
 
 /// Parses the log filter, and rejects unknown crate names. The library accepts any name, so a
@@ -389,30 +334,19 @@ pub(crate) fn period(text: &str) -> Result<Duration, String> {
     duration::parse_seconds(text, None, PERIOD)
 }
 
-/// Sets `target` to the size in the setting `name`, if that is given.
+/// Parses a size within `range`.
 ///
 /// # Errors
-/// The value is not a size within `range`.
-pub(crate) fn set(
-    layers: &Layers,
-    name: &str,
-    range: std::ops::RangeInclusive<u64>,
-    target: &mut u64,
-) -> Result<(), Failure> {
-    let parsed = layers.parse(name, |text| {
-        let bytes = size::parse(text)?;
-        if range.contains(&bytes) {
-            return Ok(bytes);
-        }
-        Err(match *range.end() {
-            u64::MAX => format!("it must be at least {}", size::show(*range.start())),
-            end => format!("it must be from {} to {}", size::show(*range.start()), size::show(end)),
-        })
-    });
-    if let Some(bytes) = parsed? {
-        *target = bytes;
+/// The text is not a size within `range`.
+pub(crate) fn bytes(text: &str, range: RangeInclusive<u64>) -> Result<u64, String> {
+    let bytes = size::parse(text)?;
+    if range.contains(&bytes) {
+        return Ok(bytes);
     }
-    Ok(())
+    Err(match *range.end() {
+        u64::MAX => format!("it must be at least {}", size::show(*range.start())),
+        end => format!("it must be from {} to {}", size::show(*range.start()), size::show(end)),
+    })
 }
 
 /// Parses the size of the disk engine's cache. A cache is allocated as it fills, except for its
@@ -436,9 +370,32 @@ fn cache_size(text: &str) -> Result<u64, String> {
 ///
 /// # Errors
 /// The text is not a number within `range`.
-pub(crate) fn number(text: &str, range: std::ops::RangeInclusive<u64>) -> Result<u64, String> {
+pub(crate) fn number(text: &str, range: RangeInclusive<u64>) -> Result<u64, String> {
     let number = text.parse::<u64>().ok().filter(|number| range.contains(number));
     number.ok_or_else(|| format!("it must be a number from {} to {}", range.start(), range.end()))
+}
+
+/// As [`number`], for a count of things in memory.
+///
+/// # Errors
+/// The text is not a number within `range`.
+pub(crate) fn count(text: &str, range: RangeInclusive<usize>) -> Result<usize, String> {
+    let number = number(text, *range.start() as u64..=*range.end() as u64)?;
+    Ok(usize::try_from(number).unwrap_or(usize::MAX))
+}
+
+/// As [`count`], but returns `None` for `auto`.
+///
+/// # Errors
+/// The text is neither `auto` nor a number within `range`.
+pub(crate) fn count_or_auto(
+    text: &str,
+    range: RangeInclusive<usize>,
+) -> Result<Option<usize>, String> {
+    if text.eq_ignore_ascii_case("auto") {
+        return Ok(None);
+    }
+    count(text, range).map(Some).map_err(|why| format!("{why}, or auto"))
 }
 
 /// Returns the value for the entry of `words` that matches `text`, ignoring case.
@@ -467,8 +424,9 @@ fn secrets(layers: &Layers, own: Option<Vec<u8>>) -> Result<Secret, Failure> {
 
 #[cfg(test)]
 mod tests {
+    use quorate_api::Consistency;
+
     use super::*;
-    use crate::flags::SERVE;
     use crate::flags::table::Completion;
     use crate::settings::layers::{Layer, Source};
 
@@ -505,18 +463,14 @@ mod tests {
 
     #[test]
     fn defaults_are_those_of_the_library() {
-        let settings = check(&[], &[]).unwrap();
-        let library = ServerConfig::new("n1", "d");
-        assert_eq!(settings.server.node.pace, library.node.pace);
-        assert_eq!(settings.server.node.consistency, library.node.consistency);
-        assert_eq!(settings.server.node.segment_bytes, library.node.segment_bytes);
-        assert_eq!(settings.server.node.snapshot_log_bytes, library.node.snapshot_log_bytes);
-        assert_eq!(settings.server.node.history_time, library.node.history_time);
-        assert_eq!(settings.server.node.history_bytes, library.node.history_bytes);
-        let intervals = [&settings.server, &library].map(|it| it.node.watch_progress_interval);
-        assert_eq!(intervals[0], intervals[1]);
-        assert_eq!(settings.server.connections_max, library.connections_max);
-        assert_eq!(settings.server.node.entrance, JoinMode::Wait);
+        let binary = check(&[], &[]).unwrap().server;
+        let mut library = ServerConfig::new("n1", binary.node.data_dir.clone());
+        assert_eq!(binary.connections_max, library.connections_max);
+        // Only the binary has default addresses and supports shards.
+        library.node.client_addr.clone_from(&binary.node.client_addr);
+        library.node.peer_addr.clone_from(&binary.node.peer_addr);
+        library.node.sharding = NodeShardingRole::None;
+        assert_eq!(format!("{:#?}", binary.node), format!("{:#?}", library.node));
     }
 
     #[test]
@@ -638,6 +592,32 @@ mod tests {
         assert_eq!(server.node.busy_reply_threshold, Duration::from_millis(70));
         assert_eq!(server.node.history_time, Duration::from_secs(600));
         assert_eq!(server.node.history_bytes, Some(3 << 20));
+    }
+
+    #[test]
+    fn each_switch_sets_its_own_field() {
+        let names = [
+            "learner",
+            "replace-lost",
+            "always-primary",
+            "initial-always-primary",
+            "cluster-mode",
+            "cluster-direct-routing",
+        ];
+        for name in names {
+            let node = check(&[(name, "true")], &[]).unwrap().server.node;
+            let fields = [
+                node.learner,
+                node.replace_lost,
+                node.always_primary,
+                node.initial_always_primary,
+                node.cluster_mode,
+                node.cluster_direct_routing,
+            ];
+            assert_eq!(fields, names.map(|other| other == name), "{name}");
+        }
+        let off = check(&[("always-primary", "false")], &[]).unwrap().server.node;
+        assert!(!off.inherits_always_primary, "an explicit false overrides the cluster's value");
     }
 
     #[test]

@@ -2,7 +2,8 @@
 //! `CONFIG SET`.
 
 use quorate_api::settings::{ALL, Definition, Field, MAX_MEMORY, Target};
-use quorate_node::{Config, Node, live_settings};
+use quorate_node::config::live_settings;
+use quorate_node::{Config, Node};
 use quorate_resp::ConfigParameter;
 
 use crate::member::NodeApiProxy;
@@ -28,7 +29,7 @@ fn setting(
     // `maxmemory` does not apply to the disk engine, so `CONFIG GET` reports 0, which means no
     // limit, as in Redis.
     let is_unlimited = definition.name == MAX_MEMORY.name && config.keeps_on_disk();
-    let initial = live_settings::read(config);
+    let initial = live_settings(config);
     let (reader, parser, writer) = (member.clone(), member.clone(), member.clone());
     let read = move || {
         let live = reader.node().map_or(initial, Node::live_settings);

@@ -7,7 +7,6 @@ pub(crate) mod directories;
 pub mod identity;
 pub(crate) mod internal_session;
 pub(crate) mod join_status;
-pub mod live_settings;
 pub(crate) mod local;
 pub(crate) mod mailbox;
 pub(crate) mod outcome;

@@ -21,7 +21,7 @@ pub use clients::pubsub::root_hub::RootHub;
 pub use context::config::{Config, JoinMode};
 pub use context::identity::IdentityError;
 pub use context::start_error::StartError;
-pub use context::{cluster_settings, config, identity, live_settings};
+pub use context::{cluster_settings, config, identity};
 pub use driver::directory;
 pub use node::{Node, backup, shards, trace};
 pub use quorate_consensus::peers::{Formats, Passwords, Secret};

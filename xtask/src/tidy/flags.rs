@@ -13,7 +13,9 @@ fn is_below_the_binary(path: &str) -> bool {
     let is_binary = ["crates/app/", "crates/client/", "crates/import/", "crates/sim/"]
         .iter()
         .any(|dir| path.starts_with(dir));
-    is_code && !is_binary && !path.ends_with("/documentation.rs")
+    let describes_binary =
+        path.ends_with("/documentation.rs") || path == "crates/api/src/settings/table.rs";
+    is_code && !is_binary && !describes_binary
 }
 
 /// True when the line names a flag. Flags within a complete command of the binary are allowed.

@@ -5,6 +5,17 @@ use std::time::Duration;
 use super::{Definition, Field, Kind, Target};
 use crate::duration::{MILLISECOND, SECOND};
 
+/// The current values of the settings that a node's Raft groups use.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct LiveSettings {
+    /// The memory limit for the data, or `u64::MAX` for no limit.
+    pub max_memory_bytes: u64,
+    /// The limit on the history of versioned keys, or `None` for the default.
+    pub history_bytes: Option<u64>,
+    /// How long writes wait for a running script before they are rejected. Zero disables the limit.
+    pub busy_reply_threshold: Duration,
+}
+
 /// All settings that can be changed at runtime.
 pub const ALL: &[Definition] = &[
     MAX_MEMORY,
@@ -36,6 +47,14 @@ pub const ALL: &[Definition] = &[
 /// The memory limit. Even an empty node needs the minimum.
 pub const MAX_MEMORY: Definition = Definition::flag(
     "max-memory",
+    "SIZE",
+    "The memory limit for the data. Above the limit, the cluster rejects writes that add data, or \
+     evicts keys according to --max-memory-policy. The lowest limit among the members that use the \
+     memory engine applies to the whole cluster. With either engine, this setting also limits the \
+     memory for large replies and for the results of COPY and of STORE commands such as \
+     SUNIONSTORE. Minimum: 1mb. Default: three quarters of the host's memory or of the cgroup \
+     limit, whichever is lower. A flag, variable or configuration file can also specify a \
+     percentage of that memory, such as 50%.",
     Target::Node(Field {
         get: |live| if live.max_memory_bytes == u64::MAX { 0 } else { live.max_memory_bytes },
         set: |live, bytes| live.max_memory_bytes = if bytes == 0 { u64::MAX } else { bytes },
@@ -45,13 +64,28 @@ pub const MAX_MEMORY: Definition = Definition::flag(
 .kind(Kind::Size { bytes_min: 1 << 20 });
 
 /// The eviction policy.
-pub const MAX_MEMORY_POLICY: Definition = Definition::flag("max-memory-policy", Target::Cluster)
-    .in_redis("maxmemory-policy")
-    .default("noeviction");
+pub const MAX_MEMORY_POLICY: Definition = Definition::flag(
+    "max-memory-policy",
+    "POLICY",
+    "The eviction policy for data that exceeds --max-memory. noeviction rejects writes instead of \
+     evicting keys. The allkeys policies evict the least recently used keys (allkeys-lru), the \
+     least frequently used keys (allkeys-lfu), the least recently modified keys (allkeys-lrm) or \
+     random keys (allkeys-random). volatile-lru, volatile-lfu, volatile-lrm and volatile-random do \
+     the same, but evict only keys that have a TTL. volatile-ttl evicts the keys that expire \
+     soonest. Use the same value on all members.",
+    Target::Cluster,
+)
+.in_redis("maxmemory-policy")
+.default("noeviction");
 
 /// The limit on the history of versioned keys.
 pub const HISTORY_SIZE: Definition = Definition::flag(
     "history-size",
+    "SIZE",
+    "The maximum size of the history of versioned (etcd) keys. The oldest revisions are compacted \
+     when the history exceeds this size, or when memory or disk space is about to run out. Use the \
+     same value on all members. Minimum: 64kb. Default: a quarter of --max-memory, or 1gb if all \
+     members use the disk engine.",
     Target::Node(Field {
         get: |live| live.history_bytes.unwrap_or_default(),
         set: |live, bytes| live.history_bytes = (bytes > 0).then_some(bytes),
@@ -62,6 +96,10 @@ pub const HISTORY_SIZE: Definition = Definition::flag(
 /// How long writes wait for a script.
 pub const BUSY_REPLY_THRESHOLD: Definition = Definition::flag(
     "busy-reply-threshold",
+    "MS",
+    "How long a script or function can run on the leader before other writes fail with BUSY. Until \
+     then, writes wait for the script. The leader's value applies. A number without a unit is in \
+     milliseconds. With 0, writes always wait.",
     Target::Node(Field {
         get: |live| u64::try_from(live.busy_reply_threshold.as_millis()).unwrap_or(u64::MAX),
         set: |live, ms| live.busy_reply_threshold = Duration::from_millis(ms),
@@ -73,39 +111,97 @@ pub const BUSY_REPLY_THRESHOLD: Definition = Definition::flag(
 .default("5000");
 
 /// The connection limit. The maximum exceeds the number of ports on any machine.
-pub const MAX_CONNECTIONS: Definition = Definition::flag("max-connections", Target::FrontEnd)
-    .in_redis("maxclients")
-    .kind(Kind::Number { min: 1, max: 1_000_000 })
-    .default("10000");
+pub const MAX_CONNECTIONS: Definition = Definition::flag(
+    "max-connections",
+    "NUMBER",
+    "The maximum number of Redis client connections, from 1 to 1000000.",
+    Target::FrontEnd,
+)
+.in_redis("maxclients")
+.kind(Kind::Number { min: 1, max: 1_000_000 })
+.default("10000");
 
 /// The log filter.
-pub const LOG_LEVEL: Definition =
-    Definition::flag("log-level", Target::Log).in_redis("loglevel").default("info");
+pub const LOG_LEVEL: Definition = Definition::flag(
+    "log-level",
+    "LEVEL",
+    "The log level: error, warn, info, debug or trace. You can also set a level per crate (a \
+     component of Quorate), as in info,quorate_node=debug. If you list only crates, the remaining \
+     crates log at info. Logs are written to standard error.",
+    Target::Log,
+)
+.in_redis("loglevel")
+.default("info");
 
 /// The interval between backups.
-pub const BACKUP_EVERY: Definition =
-    Definition::flag("backup-every", Target::Backups).default("1h");
+pub const BACKUP_EVERY: Definition = Definition::flag(
+    "backup-every",
+    "TIME",
+    "The interval between scheduled backups. The schedule is aligned to multiples of the interval \
+     in UTC, so 1d creates a backup at midnight UTC.",
+    Target::Backups,
+)
+.default("1h");
 
 /// The number of recent backups to keep.
-pub const BACKUP_KEEP: Definition = Definition::flag("backup-keep", Target::Backups).default("24");
+pub const BACKUP_KEEP: Definition = Definition::flag(
+    "backup-keep",
+    "NUMBER",
+    "The number of recent scheduled backups to keep for this cluster, from 1 to 100000.",
+    Target::Backups,
+)
+.default("24");
 
 /// The retention of daily backups.
-pub const BACKUP_KEEP_DAILY: Definition =
-    Definition::flag("backup-keep-daily", Target::Backups).default("0");
+pub const BACKUP_KEEP_DAILY: Definition = Definition::flag(
+    "backup-keep-daily",
+    "NUMBER",
+    "The number of daily backups to keep in addition. Among the backups that --backup-keep or \
+     --backup-max-age would delete, the backup with the most keys is kept for each of this many \
+     days (UTC).",
+    Target::Backups,
+)
+.default("0");
 
 /// The retention of weekly backups.
-pub const BACKUP_KEEP_WEEKLY: Definition =
-    Definition::flag("backup-keep-weekly", Target::Backups).default("0");
+pub const BACKUP_KEEP_WEEKLY: Definition = Definition::flag(
+    "backup-keep-weekly",
+    "NUMBER",
+    "The number of weekly backups to keep in addition. This works like --backup-keep-daily, and \
+     covers the weeks before the daily backups. Weeks start on Monday.",
+    Target::Backups,
+)
+.default("0");
 
 /// The retention of backups that precede a loss of data.
-pub const BACKUP_KEEP_BEFORE_LOSS: Definition =
-    Definition::flag("backup-keep-before-loss", Target::Backups).default("7d");
+pub const BACKUP_KEEP_BEFORE_LOSS: Definition = Definition::flag(
+    "backup-keep-before-loss",
+    "TIME",
+    "How long to keep the last backup that precedes a loss of more than half of the keys in any \
+     database or namespace. This protection overrides the other retention limits. 0s disables it.",
+    Target::Backups,
+)
+.default("7d");
 
 /// The maximum age of a backup.
-pub const BACKUP_MAX_AGE: Definition = Definition::flag("backup-max-age", Target::Backups);
+pub const BACKUP_MAX_AGE: Definition = Definition::flag(
+    "backup-max-age",
+    "TIME",
+    "Delete scheduled backups that are older than this. The newest backup and the daily and weekly \
+     backups are exempt.",
+    Target::Backups,
+);
 
 /// The interval at which the Raft log is archived.
-pub const ARCHIVE_EVERY: Definition = Definition::flag("archive-every", Target::Backups);
+pub const ARCHIVE_EVERY: Definition = Definition::flag(
+    "archive-every",
+    "TIME",
+    "Archive the committed Raft log to the backup location at this interval, such as 10s. The \
+     archive enables point-in-time recovery, in which `quorate backup restore` recovers the state \
+     before any archived write since the oldest backup. If the backup location is a directory, all \
+     members must share it.",
+    Target::Backups,
+);
 
 /// The length of the ACL log, which must be short because `ACL LOG` replies without yielding.
 pub const ACLLOG_MAX_LEN: Definition = Definition::config(

@@ -1,11 +1,27 @@
 //! Defines the flags and help of `quorate serve`, grouped by topic.
+//!
+//! A row with [`Flag::sets`] is the whole definition of a startup setting. [`Flag::setting`] gives
+//! a runtime setting, whose row is in [`quorate_api::settings`], its position in the help.
+//! [`crate::settings`] reads the remaining flags, which must be validated together.
 
-use quorate_api::settings;
+use std::ops::RangeInclusive;
+
+use quorate::address::Address;
+use quorate::guard::rules::{SEGMENT_BYTES, SNAPSHOT_LOG_BYTES, TICK};
+use quorate_api::duration::{self, MILLISECOND};
+use quorate_api::limits::{TXN_OPS_MAX, TXN_OPS_RAISED_MAX};
+use quorate_api::{Consistency, EvictionPolicy, settings};
 
 use super::encryption::KEY_FILE;
 use super::s3::S3;
 use super::shared::ENGINES;
 use super::table::{CommandTable, Completion, Family, Flag};
+use crate::settings::layers::truth;
+use crate::settings::{
+    bytes, choice, count, count_or_auto, id, other_nodes, path, period, sharding,
+};
+
+const THREADS: RangeInclusive<usize> = 0..=64;
 
 pub(super) const TABLE: CommandTable = CommandTable {
     name: "serve",
@@ -40,7 +56,8 @@ const NODE: Family = Family {
              member cannot be renamed. Another node can reuse the name only by replacing this \
              member, and never after `quorate member remove`. Default: the name stored in the \
              data directory, or the host name for a new node.",
-        ),
+        )
+        .per_node(),
         Flag::dir(
             "data-dir",
             "The directory in which this node stores its data. If the directory is missing or \
@@ -54,7 +71,8 @@ const NODE: Family = Family {
             "Create a single-node cluster if the data directory is new. Set this flag on only one \
              node. It is enabled by default if the node listens only on loopback, and you specify \
              no data directory, advertised address or setting that implies other nodes.",
-        ),
+        )
+        .per_node(),
         Flag::list(
             "join",
             "HOST[:PORT]",
@@ -72,14 +90,17 @@ const NODE: Family = Family {
              already exists, the node joins it. If you add this flag to a node that bootstrapped \
              a cluster alone, the node does not report ready until a second node has joined. \
              Requires --peers.",
-        ),
+        )
+        .per_node(),
         Flag::switch(
             "bootstrap-needs-permit",
             "With --bootstrap-expect, create a cluster only once the data directory contains a \
              file named bootstrap-permit. The node can join a cluster without that file. Because \
              the file is lost with the disk, nodes that have all lost their disks wait for a \
              restore instead of creating an empty cluster.",
-        ),
+        )
+        .per_node()
+        .sets(|node, text| truth(text).map(|on| node.bootstrap_needs_permit = on)),
         Flag::list(
             "peers",
             "HOST[:PORT]",
@@ -87,7 +108,8 @@ const NODE: Family = Family {
              --bootstrap-expect, and later to find members whose addresses have changed. A DNS \
              name may resolve to several nodes, and is resolved again on each attempt. The list \
              may include this node.",
-        ),
+        )
+        .sets(|node, text| other_nodes(text).map(|addrs| node.seeds = addrs)),
         Flag::value(
             "shards",
             "NUMBER",
@@ -97,26 +119,33 @@ const NODE: Family = Family {
              the same value on all nodes that create the cluster. The value is ignored once the \
              cluster exists, including on nodes that join it. 0 creates an unsharded cluster.",
         )
-        .default("0"),
+        .default("0")
+        .sets(|node, text| sharding(text).map(|role| node.sharding = role)),
         Flag::switch(
             "learner",
             "Join the cluster as a learner. A learner replicates all data and serves reads, but \
              does not vote. Use `quorate member promote` to make it a voter.",
-        ),
+        )
+        .per_node()
+        .sets(|node, text| truth(text).map(|on| node.learner = on)),
         Flag::value(
             "zone",
             "NAME",
             "The rack, availability zone or region of this node. Zone names allow the same \
              characters as --id. If you configure a policy with `quorate member policy`, the \
              cluster spreads its voters across zones.",
-        ),
+        )
+        .per_node()
+        .sets(|node, text| id(text).map(|zone| node.zone = zone)),
         Flag::switch(
             "replace-lost",
             "Rejoin the cluster automatically after losing the disk. If the data directory is \
              empty, the node replaces the existing member that has the same name and address, \
              provided that this member is not running. The node finds the cluster through --join \
              or --bootstrap-expect.",
-        ),
+        )
+        .per_node()
+        .sets(|node, text| truth(text).map(|on| node.replace_lost = on)),
         Flag::file(
             "config",
             "A TOML configuration file. Its keys are the flag names without the leading dashes.",
@@ -148,12 +177,14 @@ const ADDRESSES: Family = Family {
             "HOST:PORT",
             "An additional listen address that serves only /metrics, /health, /livez and /readyz. \
              This address never requires TLS or authentication.",
-        ),
+        )
+        .sets(|node, text| Address::parse(text).map(|it| node.metrics_addr = Some(it.to_string()))),
         Flag::file(
             "unix-socket",
             "Also serve Redis, HTTP and etcd clients on a Unix socket at this path. Passwords and \
              ACL rules apply, but the socket never uses TLS or client certificates.",
-        ),
+        )
+        .sets(|node, text| path::resolve(text).map(|path| node.unix_socket = Some(path.into()))),
         Flag::value(
             "unix-socket-access",
             "WHO",
@@ -161,7 +192,11 @@ const ADDRESSES: Family = Family {
              file's group (`group`, 660), or every local user (`all`, 666).",
         )
         .offer(Completion::OneOf(&["owner", "group", "all"]))
-        .default("owner"),
+        .default("owner")
+        .sets(|node, text| {
+            let modes = [("owner", 0o600), ("group", 0o660), ("all", 0o666)];
+            choice(text, &modes).map(|mode| node.unix_socket_mode = mode)
+        }),
         Flag::value(
             "advertise",
             "HOST[:PORT]",
@@ -181,7 +216,8 @@ const ADDRESSES: Family = Family {
             "Additional host names to accept in the HTTP Host header. IP addresses, localhost and \
              the advertised names are always accepted. * accepts any name, which disables the \
              protection against DNS rebinding.",
-        ),
+        )
+        .per_node(),
     ],
 };
 
@@ -210,7 +246,8 @@ const ACCESS: Family = Family {
             "Restore access for an administrator who is locked out. On this node, the user \
              `default` has all permissions and authenticates with the password in \
              --password-file, regardless of any changes made with ACL SETUSER.",
-        ),
+        )
+        .sets(|node, text| truth(text).map(|on| node.unlock = on)),
         Flag::switch(
             "insecure",
             "Allow listening on a non-loopback address without a password or cluster secret. \
@@ -334,55 +371,32 @@ const DATA: Family = Family {
              buffers use about 100mb in addition to the cache. Minimum: 1mb.",
         )
         .default("256mb"),
-        Flag::setting(
-            &settings::MAX_MEMORY,
-            "SIZE",
-            "The memory limit for the data. Above the limit, the cluster rejects writes that add \
-             data, or evicts keys according to --max-memory-policy. The lowest limit among the \
-             members that use the memory engine applies to the whole cluster. With either engine, \
-             this setting also limits the memory for large replies and for the results of COPY \
-             and of STORE commands such as SUNIONSTORE. Minimum: 1mb. Default: three quarters of \
-             the host's memory or of the cgroup limit, whichever is lower. A flag, variable or \
-             configuration file can also specify a percentage of that memory, such as 50%.",
-        ),
-        Flag::setting(
-            &settings::MAX_MEMORY_POLICY,
-            "POLICY",
-            "The eviction policy for data that exceeds --max-memory. noeviction rejects writes \
-             instead of evicting keys. The allkeys policies evict the least recently used keys \
-             (allkeys-lru), the least frequently used keys (allkeys-lfu), the least recently \
-             modified keys (allkeys-lrm) or random keys (allkeys-random). volatile-lru, \
-             volatile-lfu, volatile-lrm and volatile-random do the same, but evict only keys that \
-             have a TTL. volatile-ttl evicts the keys that expire soonest. Use the same value on \
-             all members.",
-        )
-        .offer(Completion::OneOf(&[
-            "noeviction",
-            "allkeys-lru",
-            "allkeys-lfu",
-            "allkeys-lrm",
-            "allkeys-random",
-            "volatile-lru",
-            "volatile-lfu",
-            "volatile-lrm",
-            "volatile-random",
-            "volatile-ttl",
-        ])),
+        Flag::setting(&settings::MAX_MEMORY),
+        Flag::setting(&settings::MAX_MEMORY_POLICY)
+            .offer(Completion::OneOf(&[
+                "noeviction",
+                "allkeys-lru",
+                "allkeys-lfu",
+                "allkeys-lrm",
+                "allkeys-random",
+                "volatile-lru",
+                "volatile-lfu",
+                "volatile-lrm",
+                "volatile-random",
+                "volatile-ttl",
+            ]))
+            .sets(|node, text| {
+                choice(text, EvictionPolicy::NAMES).map(|it| node.eviction_policy = it)
+            }),
         Flag::value(
             "history-time",
             "TIME",
             "How long to retain the history of versioned (etcd) keys. Older revisions are \
              compacted, and can no longer be read or watched. Use the same value on all members.",
         )
-        .default("1h"),
-        Flag::setting(
-            &settings::HISTORY_SIZE,
-            "SIZE",
-            "The maximum size of the history of versioned (etcd) keys. The oldest revisions are \
-             compacted when the history exceeds this size, or when memory or disk space is about \
-             to run out. Use the same value on all members. Minimum: 64kb. Default: a quarter of \
-             --max-memory, or 1gb if all members use the disk engine.",
-        ),
+        .default("1h")
+        .sets(|node, text| period(text).map(|time| node.history_time = time)),
+        Flag::setting(&settings::HISTORY_SIZE),
         Flag::value(
             "snapshot-log-size",
             "SIZE",
@@ -392,14 +406,16 @@ const DATA: Family = Family {
              data under heavy write load, and is compacted earlier under light load. Minimum: \
              1kb.",
         )
-        .default("256mb"),
+        .default("256mb")
+        .sets(|node, text| bytes(text, SNAPSHOT_LOG_BYTES).map(|it| node.snapshot_log_bytes = it)),
         Flag::value(
             "segment-size",
             "SIZE",
             "The size of each Raft log segment file, from 64mb to 1gb. The minimum ensures that \
              the largest entry fits in one segment. At least two segments are allocated.",
         )
-        .default("64mb"),
+        .default("64mb")
+        .sets(|node, text| bytes(text, SEGMENT_BYTES).map(|it| node.segment_bytes = it)),
     ],
 };
 
@@ -414,52 +430,13 @@ const BACKUPS: Family = Family {
         )
         .reloaded_on_sighup(),
         KEY_FILE,
-        Flag::setting(
-            &settings::BACKUP_EVERY,
-            "TIME",
-            "The interval between scheduled backups. The schedule is aligned to multiples of the \
-             interval in UTC, so 1d creates a backup at midnight UTC.",
-        ),
-        Flag::setting(
-            &settings::BACKUP_KEEP,
-            "NUMBER",
-            "The number of recent scheduled backups to keep for this cluster, from 1 to 100000.",
-        ),
-        Flag::setting(
-            &settings::BACKUP_KEEP_DAILY,
-            "NUMBER",
-            "The number of daily backups to keep in addition. Among the backups that \
-             --backup-keep or --backup-max-age would delete, the backup with the most keys is \
-             kept for each of this many days (UTC).",
-        ),
-        Flag::setting(
-            &settings::BACKUP_KEEP_WEEKLY,
-            "NUMBER",
-            "The number of weekly backups to keep in addition. This works like \
-             --backup-keep-daily, and covers the weeks before the daily backups. Weeks start on \
-             Monday.",
-        ),
-        Flag::setting(
-            &settings::BACKUP_KEEP_BEFORE_LOSS,
-            "TIME",
-            "How long to keep the last backup that precedes a loss of more than half of the keys \
-             in any database or namespace. This protection overrides the other retention limits. \
-             0s disables it.",
-        ),
-        Flag::setting(
-            &settings::BACKUP_MAX_AGE,
-            "TIME",
-            "Delete scheduled backups that are older than this. The newest backup and the daily \
-             and weekly backups are exempt.",
-        ),
-        Flag::setting(
-            &settings::ARCHIVE_EVERY,
-            "TIME",
-            "Archive the committed Raft log to the backup location at this interval, such as 10s. \
-             The archive enables point-in-time recovery, in which `quorate backup restore` \
-             recovers the state before any archived write since the oldest backup. If the backup \
-             location is a directory, all members must share it.",
-        ),
+        Flag::setting(&settings::BACKUP_EVERY),
+        Flag::setting(&settings::BACKUP_KEEP),
+        Flag::setting(&settings::BACKUP_KEEP_DAILY),
+        Flag::setting(&settings::BACKUP_KEEP_WEEKLY),
+        Flag::setting(&settings::BACKUP_KEEP_BEFORE_LOSS),
+        Flag::setting(&settings::BACKUP_MAX_AGE),
+        Flag::setting(&settings::ARCHIVE_EVERY),
     ],
 };
 
@@ -475,39 +452,53 @@ const BEHAVIOUR: Family = Family {
              about the same rate.",
         )
         .offer(Completion::OneOf(&["linearizable", "lease"]))
-        .default("linearizable"),
+        .default("linearizable")
+        .sets(|node, text| {
+            let modes =
+                [("linearizable", Consistency::Linearizable), ("lease", Consistency::Lease)];
+            choice(text, &modes).map(|mode| node.consistency = mode)
+        }),
         Flag::value(
             "master-name",
             "NAME",
             "The master name that Redis Sentinel clients use to discover the leader. Every node \
              also acts as a sentinel. Use the same value on all members.",
         )
-        .default(quorate_api::topology::MASTER_NAME),
+        .default(quorate_api::topology::MASTER_NAME)
+        .sets(|node, text| id(text).map(|name| node.master_name = name)),
         Flag::switch(
             "always-primary",
             "Report this node to Redis clients as a primary without replicas, even if it is a \
              follower. Use this flag behind a load balancer, because some clients refuse to write \
              to a replica. Sentinel clients still find the leader, but no replicas. Set this flag \
              on all members. Without the flag, the value stored in the cluster applies.",
-        ),
+        )
+        .sets(|node, text| {
+            node.inherits_always_primary = false;
+            truth(text).map(|on| node.always_primary = on)
+        }),
         Flag::switch(
             "initial-always-primary",
             "Store --always-primary as the cluster's default when the cluster is created. \
              Existing clusters are unaffected. As an \
              environment variable, this setting supersedes QUORATE_ALWAYS_PRIMARY=true.",
-        ),
+        )
+        .per_node()
+        .sets(|node, text| truth(text).map(|on| node.initial_always_primary = on)),
         Flag::switch(
             "cluster-mode",
             "Enable support for Redis Cluster clients. These clients see the leader as the only \
              master. Other clients are unaffected, unless they detect cluster mode automatically. \
              Set this flag on all members.",
-        ),
+        )
+        .sets(|node, text| truth(text).map(|on| node.cluster_mode = on)),
         Flag::switch(
             "cluster-direct-routing",
             "With --cluster-mode and shards, report the leader of each shard as a master. Cluster \
              clients then spread their load over the nodes, but a client that scans every master \
              sees each key several times. Set this flag on all members.",
-        ),
+        )
+        .sets(|node, text| truth(text).map(|on| node.cluster_direct_routing = on)),
         Flag::value(
             "max-txn-ops",
             "NUMBER",
@@ -515,7 +506,10 @@ const BEHAVIOUR: Family = Family {
              versioned (etcd) keys, from 128 to 131072. Other writes wait while a transaction is \
              applied. Use the same value on all members.",
         )
-        .default("128"),
+        .default("128")
+        .sets(|node, text| {
+            count(text, TXN_OPS_MAX..=TXN_OPS_RAISED_MAX).map(|ops| node.txn_ops_max = ops)
+        }),
         Flag::value(
             "watch-progress-interval",
             "TIME",
@@ -523,12 +517,9 @@ const BEHAVIOUR: Family = Family {
              keys. A notification reports the current revision, and is sent only to watchers that \
              request notifications. The interval is capped at a quarter of --history-time.",
         )
-        .default("5s"),
-        Flag::setting(
-            &settings::MAX_CONNECTIONS,
-            "NUMBER",
-            "The maximum number of Redis client connections, from 1 to 1000000.",
-        ),
+        .default("5s")
+        .sets(|node, text| period(text).map(|time| node.watch_progress_interval = time)),
+        Flag::setting(&settings::MAX_CONNECTIONS),
         Flag::value(
             "io-threads",
             "NUMBER",
@@ -538,7 +529,8 @@ const BEHAVIOUR: Family = Family {
              a value other than 0 sets the number of front threads instead, unless \
              --front-threads specifies a number.",
         )
-        .default("0"),
+        .default("0")
+        .sets(|node, text| count(text, THREADS).map(|threads| node.io_threads = threads)),
         Flag::value(
             "front-threads",
             "NUMBER",
@@ -548,14 +540,9 @@ const BEHAVIOUR: Family = Family {
              --io-threads if that is not 0. Otherwise, it is half of the cores that the CPU quota \
              and affinity allow, at most 8, and 0 with fewer than 4 cores.",
         )
-        .default("auto"),
-        Flag::setting(
-            &settings::BUSY_REPLY_THRESHOLD,
-            "MS",
-            "How long a script or function can run on the leader before other writes fail with \
-             BUSY. Until then, writes wait for the script. The leader's value applies. A number \
-             without a unit is in milliseconds. With 0, writes always wait.",
-        ),
+        .default("auto")
+        .sets(|node, text| count_or_auto(text, THREADS).map(|it| node.front_threads = it)),
+        Flag::setting(&settings::BUSY_REPLY_THRESHOLD),
         Flag::value(
             "tick-ms",
             "MS",
@@ -563,26 +550,24 @@ const BEHAVIOUR: Family = Family {
              every 3 ticks, and a follower starts an election after 12 to 24 ticks without a \
              heartbeat. Use the same value on all members.",
         )
-        .default("30"),
+        .default("30")
+        .sets(|node, text| {
+            duration::parse(text, Some(MILLISECOND), TICK).map(|tick| node.pace.tick = tick)
+        }),
         Flag::switch(
             "stop-on-eof",
             "Shut down when standard input is closed. Use this flag when the node is a child \
              process that should exit with its parent.",
-        ),
+        )
+        .per_node(),
     ],
 };
 
 const LOGGING: Family = Family {
     heading: "Logging",
     flags: &[
-        Flag::setting(
-            &settings::LOG_LEVEL,
-            "LEVEL",
-            "The log level: error, warn, info, debug or trace. You can also set a level per crate \
-             (a component of Quorate), as in info,quorate_node=debug. If you list only crates, \
-             the remaining crates log at info. Logs are written to standard error.",
-        )
-        .offer(Completion::Also(&["error", "warn", "info", "debug", "trace"])),
+        Flag::setting(&settings::LOG_LEVEL)
+            .offer(Completion::Also(&["error", "warn", "info", "debug", "trace"])),
         Flag::value(
             "log-format",
             "FORMAT",

@@ -2,6 +2,7 @@
 
 use quorate_api::settings::{Definition, Target};
 use quorate_http::settings::Change;
+use quorate_node::Config;
 
 /// The kind of value that a flag has.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -34,6 +35,10 @@ pub(crate) enum Completion {
 /// Separates the values of a [`Flag::many`]. A process argument can't contain this character.
 pub(crate) const REST_SEPARATOR: &str = "\0";
 
+/// Parses a flag's value, and stores the result in a node's configuration. An error describes the
+/// accepted values.
+pub(crate) type Setter = fn(&mut Config, &str) -> Result<(), String>;
+
 /// One flag.
 #[derive(Clone, Copy, Debug)]
 #[expect(clippy::struct_excessive_bools, reason = "independent properties, set by name")]
@@ -58,6 +63,10 @@ pub(crate) struct Flag {
     pub(crate) on_command_line_only: bool,
     /// How a running node can adopt a new value.
     pub(crate) change: Change,
+    /// True if the members of a cluster are expected to have different values.
+    pub(crate) is_per_node: bool,
+    /// The setter of a flag of `quorate serve` whose meaning depends on no other flag.
+    pub(crate) setter: Option<Setter>,
     /// The help text.
     pub(crate) help: &'static str,
 }
@@ -81,6 +90,8 @@ impl Flag {
             is_rest: false,
             on_command_line_only: false,
             change: Change::Restart,
+            is_per_node: false,
+            setter: None,
             help,
         }
     }
@@ -94,16 +105,13 @@ impl Flag {
     }
 
     /// The flag of a setting that a request can change on a running node.
-    pub(super) const fn setting(
-        definition: &Definition,
-        value: &'static str,
-        help: &'static str,
-    ) -> Self {
+    pub(super) const fn setting(definition: &Definition) -> Self {
         let change = match definition.target {
             Target::Cluster => Change::Cluster,
             Target::Node(_) | Target::FrontEnd | Target::Log | Target::Backups => Change::Node,
         };
-        let flag = Self::value(definition.name, value, help);
+        let value = definition.placeholder.expect("the setting has a flag");
+        let flag = Self::value(definition.name, value, definition.help);
         Self { change, default: definition.default, ..flag }
     }
 
@@ -150,6 +158,14 @@ impl Flag {
 
     pub(super) const fn default(self, default: &'static str) -> Self {
         Self { default, ..self }
+    }
+
+    pub(super) const fn sets(self, setter: Setter) -> Self {
+        Self { setter: Some(setter), ..self }
+    }
+
+    pub(super) const fn per_node(self) -> Self {
+        Self { is_per_node: true, ..self }
     }
 
     /// Marks a part of the backup destination, which SIGHUP reloads but no request can change.

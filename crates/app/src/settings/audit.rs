@@ -19,7 +19,9 @@ pub(crate) fn of_node(layers: &Layers) -> Result<Option<AuditLog>, Failure> {
     // Validate the other settings even without a file, to report typos early.
     let mut log = AuditLog::new(file.clone().unwrap_or_default());
     log.writes = layers.is_on("audit-writes")?;
-    settings::set(layers, "audit-log-size", FILE_BYTES, &mut log.file_bytes)?;
+    if let Some(bytes) = layers.parse("audit-log-size", |text| settings::bytes(text, FILE_BYTES))? {
+        log.file_bytes = bytes;
+    }
     if let Some(count) = layers.parse("audit-log-keep", |text| settings::number(text, OLD_FILES))? {
         log.old_files = u32::try_from(count).unwrap_or(u32::MAX);
     }

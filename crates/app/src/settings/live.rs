@@ -71,9 +71,8 @@ fn number(definition: &Definition, layers: &Layers) -> Result<u64, Failure> {
     let name = definition.name;
     let range = match definition.kind {
         Kind::Size { bytes_min } => {
-            let mut bytes = 0;
-            settings::set(layers, name, bytes_min..=u64::MAX, &mut bytes)?;
-            return Ok(bytes);
+            let bytes = layers.parse(name, |text| settings::bytes(text, bytes_min..=u64::MAX))?;
+            return Ok(bytes.unwrap_or_default());
         }
         Kind::Milliseconds => {
             let parse = |text: &str| duration::parse(text, Some(MILLISECOND), MILLISECONDS);
@@ -189,10 +188,10 @@ mod tests {
     }
 
     #[test]
-    fn every_setting_has_either_a_flag_or_its_own_help() {
+    fn every_setting_with_a_placeholder_is_in_the_help() {
         for definition in ALL {
             let has_flag = SERVE.flag(definition.name).is_some();
-            assert_eq!(has_flag, definition.help.is_none(), "{}", definition.name);
+            assert_eq!(has_flag, definition.placeholder.is_some(), "{}", definition.name);
         }
     }
 

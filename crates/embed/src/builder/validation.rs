@@ -5,7 +5,8 @@ use std::ops::RangeInclusive;
 
 use quorate_api::settings::{ALL, Kind, Target};
 use quorate_api::{duration, size};
-use quorate_node::{JoinMode, live_settings};
+use quorate_node::JoinMode;
+use quorate_node::config::live_settings;
 
 use super::{Engine, invalid};
 use crate::error::OpenError;
@@ -70,7 +71,7 @@ fn check_sizes(config: &ServerConfig, engine: Engine) -> Vec<String> {
     if let Engine::Disk { cache_bytes } = engine {
         sizes.push(("cache_bytes", cache_bytes, rules::CACHE_BYTES_MIN..=u64::MAX));
     }
-    let live = live_settings::read(node);
+    let live = live_settings(node);
     for definition in ALL {
         if let (Target::Node(field), Kind::Size { bytes_min }) =
             (definition.target, definition.kind)

@@ -9,6 +9,7 @@ use std::sync::atomic::AtomicBool;
 use quorate_api::backup::Schedule;
 use quorate_api::buffers::Pool;
 use quorate_api::load::LoadByUser;
+use quorate_api::settings::LiveSettings;
 use quorate_api::traffic::Tap;
 use quorate_api::versioned::TxnLimits;
 use quorate_api::{Consistency, EvictionPolicy};
@@ -188,6 +189,22 @@ pub struct Config {
     pub ledger: LoadByUser,
 }
 
+/// Returns the live settings in `config`. This is not a method, because the library exports
+/// [`Config`] but not [`LiveSettings`].
+pub fn live_settings(config: &Config) -> LiveSettings {
+    let Config { max_memory_bytes, history_bytes, busy_reply_threshold, .. } = *config;
+    LiveSettings { max_memory_bytes, history_bytes, busy_reply_threshold }
+}
+
+/// Stores `live` in `config`.
+pub fn set_live_settings(config: &mut Config, live: LiveSettings) {
+    LiveSettings {
+        max_memory_bytes: config.max_memory_bytes,
+        history_bytes: config.history_bytes,
+        busy_reply_threshold: config.busy_reply_threshold,
+    } = live;
+}
+
 /// The cache size of a disk engine opened by an offline tool.
 const CACHE_BYTES: u64 = 64 * 1024 * 1024;
 
@@ -232,7 +249,7 @@ impl Config {
             factory: Arc::clone(&self.cellar),
             consistency: self.consistency,
             pace: self.pace,
-            live: crate::context::live_settings::read(self),
+            live: live_settings(self),
             share: self.share,
             eviction_policy: self.eviction_policy,
             snapshot_log_bytes: self.own_snapshot_log_bytes(),

@@ -6,7 +6,7 @@ use tokio::sync::watch;
 
 use super::Node;
 use crate::context::cluster_settings::{Publication, Updates};
-use crate::context::live_settings;
+use crate::context::config::{live_settings, set_live_settings};
 
 impl Node {
     /// Sends the cluster-wide settings of this node to the other members from now on. A caller must
@@ -56,7 +56,7 @@ impl Node {
     pub fn live_settings(&self) -> LiveSettings {
         let driver = self.driver.borrow();
         let max_memory_bytes = driver.replica.machine_memory_bytes();
-        LiveSettings { max_memory_bytes, ..live_settings::read(&driver.local.config) }
+        LiveSettings { max_memory_bytes, ..live_settings(&driver.local.config) }
     }
 
     /// Changes this node's live settings. The node's shards adopt the result from its next report.
@@ -72,7 +72,7 @@ impl Node {
         driver.replica.adopt_settings(&new);
         // The replica holds the current memory limit, and the configuration keeps the initial one.
         let max_memory_bytes = driver.local.config.max_memory_bytes;
-        live_settings::write(&mut driver.local.config, LiveSettings { max_memory_bytes, ..new });
+        set_live_settings(&mut driver.local.config, LiveSettings { max_memory_bytes, ..new });
     }
 
     /// Changes [`crate::Config::backups`].

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use quorate_api::duration::{self, LONGEST};
+use quorate_api::settings::{ALL, Target};
 use quorate_backup::{Plan, Retention};
 
 use super::encryption;
@@ -27,22 +28,14 @@ pub(crate) fn of_node(layers: &Layers) -> Result<Option<Plan>, Failure> {
     place::encryption(layers)?;
     encryption::keys(layers)?;
     let Some(place) = BackupLocation::of(layers, "backup-to")? else {
-        let names = [
-            "backup-every",
-            "backup-keep",
-            "backup-keep-daily",
-            "backup-keep-weekly",
-            "backup-keep-before-loss",
-            "backup-max-age",
-            "archive-every",
-        ];
+        let rows = ALL.iter().filter(|row| matches!(row.target, Target::Backups));
         // A file written by `--print-config` also lists the defaults, so ignore default values.
         let defaults = Layer::of_defaults(SERVE);
         // Allow stored values while backups are disabled. If they had to be reset, the next backup
         // would remove too many older ones.
         let given = |name| layers.get(name).filter(|it| *it.source != Source::Stored);
         let changed = |name| given(name).filter(|it| Some(it.text) != defaults.get(name));
-        return match names.into_iter().find_map(changed) {
+        return match rows.map(|row| row.name).find_map(changed) {
             Some(given) => Err(given
                 .refused("this setting needs --backup-to, which specifies the backup location")),
             None => Ok(None),

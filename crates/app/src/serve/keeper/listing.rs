@@ -9,19 +9,6 @@ use crate::flags::table::{Completion, Flag};
 use crate::settings::layers::{Layers, Source};
 use crate::settings::live;
 
-/// The settings that are expected to differ between members, in addition to addresses and files.
-const PER_NODE: [&str; 10] = [
-    "id",
-    "zone",
-    "bootstrap",
-    "bootstrap-expect",
-    "bootstrap-needs-permit",
-    "initial-always-primary",
-    "learner",
-    "replace-lost",
-    "http-host",
-    "stop-on-eof",
-];
 const CONFIG_SET: &str = "CONFIG SET";
 
 /// Refuses a request for a setting that no request to one node can change.
@@ -52,10 +39,10 @@ fn source(layers: &Layers, name: &str) -> String {
     layers.get(name).map_or_else(|| Source::Default.to_string(), |given| given.origin())
 }
 
-/// Explains a setting of CONFIG. A setting that is also a flag uses the help of that flag.
+/// Returns the help of a setting of CONFIG.
 fn description(name: &str) -> &'static str {
-    let help = settings::find(name).and_then(|definition| definition.help);
-    help.unwrap_or_else(|| SERVE.flag(name).map_or("", |flag| flag.help))
+    let help = settings::find(name).map(|definition| definition.help);
+    help.or_else(|| SERVE.flag(name).map(|flag| flag.help)).unwrap_or_default()
 }
 
 impl SettingsTask {
@@ -127,7 +114,7 @@ impl SettingsTask {
             source: source(in_force, name),
             after_restart: differs(name, in_force, next).then(|| shown(next, name)),
             change,
-            per_node: is_place || flag.value.starts_with("HOST") || PER_NODE.contains(&name),
+            per_node: is_place || flag.value.starts_with("HOST") || flag.is_per_node,
             description: flag.help.to_owned(),
         }
     }
