@@ -93,6 +93,7 @@ fn a_command_is_replaced_by_its_equivalent_or_removed_with_its_clause() {
         ("ä; run `quorate member remove n3`", "ä; use `Store::remove_member` for n3"),
         ("run: `quorate config set max-memory 5MiB`", "use `Builder::max_memory` with 5MiB"),
         ("full; evict: `quorate config set max-memory-policy allkeys-lru`", "full"),
+        ("stuck; run `quorate member remove n3 --force`", "stuck"),
         ("stop it (use `quorate inspect` on a copy), then retry", "stop it, then retry"),
         (
             "no majority. Force it (`quorate member ... --force`), but wait. Or `quorate recover`",

@@ -20,29 +20,29 @@ const OPENING: &str = "`quorate ";
 /// The first words of each command that has an equivalent, and that equivalent. The first matching
 /// row applies. If a row has a preposition, the command's remaining arguments follow it.
 const EQUIVALENTS: &[(&str, &str, Option<&str>)] = &[
-    ("backup create", "`Store::backup`", None),
-    ("backup restore", "`Builder::restore`", None),
-    ("config set max-memory", "`Builder::max_memory`", Some("with")),
-    ("doctor", "`Store::status`", None),
-    ("member add", "`Store::add_member`", None),
-    ("member demote", "`Store::demote_member`", Some("for")),
-    ("member policy", "`Store::set_member_policy`", None),
-    ("member promote", "`Store::promote_member`", Some("for")),
-    ("member remove", "`Store::remove_member`", Some("for")),
-    ("member replace", "`Store::replace_member` or `Builder::replace_lost`", None),
-    ("member transfer", "`Store::transfer_leadership`", None),
-    ("recover --data-dir DIR --dry-run", "`recover::look`", None),
-    ("recover", "`recover::recover`", None),
-    ("serve --bootstrap", "`Builder::bootstrap`", None),
-    ("serve --bootstrap-expect", "`Builder::bootstrap_expect`", None),
-    ("serve --id", "`Builder::start`", None),
-    ("status --addr", "`Store::status`", Some("on")),
-    ("status", "`Store::status`", None),
+    ("quorate backup create", "`Store::backup`", None),
+    ("quorate backup restore", "`Builder::restore`", None),
+    ("quorate config set max-memory", "`Builder::max_memory`", Some("with")),
+    ("quorate doctor", "`Store::status`", None),
+    ("quorate member add", "`Store::add_member`", None),
+    ("quorate member demote", "`Store::demote_member`", Some("for")),
+    ("quorate member policy", "`Store::set_member_policy`", None),
+    ("quorate member promote", "`Store::promote_member`", Some("for")),
+    ("quorate member remove", "`Store::remove_member`", Some("for")),
+    ("quorate member replace", "`Store::replace_member` or `Builder::replace_lost`", None),
+    ("quorate member transfer", "`Store::transfer_leadership`", None),
+    ("quorate recover --data-dir DIR --dry-run", "`recover::look`", None),
+    ("quorate recover", "`recover::recover`", None),
+    ("quorate serve --bootstrap", "`Builder::bootstrap`", None),
+    ("quorate serve --bootstrap-expect", "`Builder::bootstrap_expect`", None),
+    ("quorate serve --id", "`Builder::start`", None),
+    ("quorate status --addr", "`Store::status`", Some("on")),
+    ("quorate status", "`Store::status`", None),
 ];
 
 /// The remedies for sharded data, which are kept. Only the binary runs a sharded cluster, so the
 /// owner of such data has the binary.
-const FOR_SHARDS: [&str; 2] = ["serve", "backup restore --unsharded"];
+const FOR_SHARDS: [&str; 2] = ["quorate serve", "quorate backup restore --unsharded"];
 
 /// Returns `message` with its advice adapted to the library.
 pub(crate) fn translate(message: impl Into<Cow<'static, str>>) -> Cow<'static, str> {
@@ -73,11 +73,10 @@ pub(crate) fn translate_status(mut status: Status) -> Status {
 /// Adapts the advice in `message` to the library.
 pub(crate) fn translate_in_place(message: &mut String) {
     let mut done = 0;
-    while let Some((before, rest)) = message[done..].split_once(OPENING)
-        && let Some((command, _)) = rest.split_once('`')
+    while let Some(start) = message[done..].find(OPENING).map(|at| done + at)
+        && let Some((command, _)) = message[start + 1..].split_once('`')
     {
-        let start = done + before.len();
-        let span = start..start + OPENING.len() + command.len() + 1;
+        let span = start..start + command.len() + 2;
         done = span.end;
         let Some((range, replacement)) = edit(message, span, command) else { continue };
         done = range.start + replacement.len();
@@ -103,15 +102,13 @@ fn edit(message: &str, span: Range<usize>, command: &str) -> Option<(Range<usize
 
 /// Returns the library's equivalent of `command`, if there is one.
 fn equivalent(command: &str) -> Option<String> {
-    // The library cannot force a change that endangers the majority.
-    if command.contains("--force") {
-        return None;
-    }
     EQUIVALENTS.iter().find_map(|&(words, equivalent, preposition)| {
         let rest = command.strip_prefix(words)?;
         Some(match preposition {
             _ if rest.is_empty() => equivalent.to_owned(),
             _ if !rest.starts_with(' ') => return None,
+            // A further flag, such as one that forces a removal, has no equivalent.
+            Some(_) if rest.contains(" --") => return None,
             Some(preposition) => format!("{equivalent} {preposition}{rest}"),
             None => equivalent.to_owned(),
         })
