@@ -22,6 +22,7 @@ LAST_KEY = "z"
 STABLY_SORTED_MAX = 12
 assert len([*KEYS, LAST_KEY]) <= STABLY_SORTED_MAX
 LEASES = [1, 2, 3, 1 << 62]
+REQUESTS = 3000
 ROUND = 100
 
 
@@ -138,7 +139,7 @@ def run(ours: EtcdCluster) -> str:
     seed = int(os.environ.get("QUORATE_TEST_SEED", random.randrange(1 << 32)))
     print(f"  QUORATE_TEST_SEED={seed} tests/etcd/run --only random_requests")
     requests, compacted, refused, seen = Requests(seed), 0, 0, 0
-    rounds = int(os.environ.get("QUORATE_TEST_REQUESTS", 3000)) // ROUND
+    rounds = REQUESTS // ROUND
 
     def both(path: str, body: Json) -> Any:
         found, expected = ask(ours, requests.random.randrange(3), path, body), ask(theirs, 0, path, body)

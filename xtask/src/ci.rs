@@ -21,19 +21,18 @@ use std::error::Error;
 use crate::outcome::{Outcome, Verdict};
 use history::History;
 pub(crate) use options::Options;
-use options::Scope;
 use report::Report;
 use steps::{Step, Work};
 use suite::Suite;
 pub(crate) use suites::has_row_for;
-use suites::{BUILD, FIRST_IDLE, QUICK, SUITES, TEST, UNIT};
+use suites::{BUILD, FIRST_IDLE, SUITES, TEST};
 
 pub(crate) fn run(options: &Options) -> Outcome {
     let mut history = None;
     if options.is_recorded() {
         history = Some(History::load()?);
     }
-    let level = options.scope.level();
+    let level = options.level;
     if let Some(history) = &history
         && options.status
     {
@@ -66,18 +65,15 @@ fn select(
     options: &Options,
     is_done: impl Fn(&str) -> bool,
 ) -> Result<Vec<Suite>, String> {
-    if options.scope == Scope::Quick {
-        suites.push(UNIT);
-    }
     let names: Vec<&str> = suites.iter().map(|suite| suite.name).collect();
     if let Some(unknown) = options.only.iter().find(|name| !names.contains(&name.as_str())) {
         return Err(format!("there is no step `{unknown}`; the steps are {}", names.join(", ")));
     }
     let is_wanted = |suite: &Suite| {
-        let is_selected = match options.scope {
-            _ if !options.only.is_empty() => options.only.iter().any(|name| name == suite.name),
-            Scope::Quick => QUICK.contains(&suite.name),
-            scope => suite.level <= scope.level(),
+        let is_selected = if options.only.is_empty() {
+            suite.level <= options.level
+        } else {
+            options.only.iter().any(|name| name == suite.name)
         };
         is_selected && !is_done(suite.name)
     };
@@ -144,7 +140,6 @@ mod tests {
         assert_eq!(selected(&[], &[]).unwrap(), ["fmt", BUILD, "sim"]);
         assert_eq!(selected(&["--full"], &[]).unwrap(), ["fmt", BUILD, "sim", "slow"]);
         assert_eq!(selected(&["--release"], &[]).unwrap(), ["fmt", BUILD, "sim", "slow", "rare"]);
-        assert_eq!(selected(&["--quick"], &[]).unwrap(), ["fmt", "unit"]);
     }
 
     #[test]

@@ -40,19 +40,21 @@ use crate::outcome::{Outcome, Verdict};
 const USAGE: &str = "\
 cargo xtask <command>
 
+Everyday commands:
+  fix                                  what a program can correct: clippy --fix, fmt, generated docs
   ci [--only STEP,...] [--fail-fast]   the gate that every change must pass, with fixed seeds
+
+Other commands:
   ci --full [--resume] [--seed N]      the gate and all slow steps, with a new seed; --resume skips the steps
                                        that have passed on this commit
   ci --release [--resume] [--seed N]   the full run, and the suites that must also pass before a release
   ci [--full] --status                 lists all suites, their levels, and the commit on which each last passed
-  ci --quick                           format, arrows, tidy, lints and unit tests: before each commit
   ci --tested CODE SECONDS OUTPUT      for .ci/run: counts a `cargo test` that is over as the step `test`
   test --test TARGET [NAME]            `cargo test` in the optimized build; TARGET is processes or scenarios
   run SCRIPT [ARGUMENT...]             a suite's script with your own arguments, on the optimized build; the words
                                        BINARY and RELEASED stand for that binary and for the last release
-  fix                                  what a program can correct: clippy --fix, fmt, generated docs
   arrows                               prints who may import whom, and checks it
-  tidy                                 rules about files, words and links
+  tidy                                 rules about files, layers and links
   sim [--seed N | --seeds A..B | ...]  the simulator: a whole cluster from one seed; see `sim --help`
   planted                              whether the simulator finds every planted bug: 10 minutes
   torture [--minutes M] [--seed S]     real processes under a storm of faults, checked as in `sim`; also

@@ -1,14 +1,11 @@
 //! Provides the binary of the last release, and the command that packages the published crates.
 
-use std::env;
 use std::path::Path;
 
 use crate::command::CommandLine;
 
 /// The commit of the last release.
 const RELEASED: &str = "484dc06c";
-/// Names an existing binary of the last release, which then need not be built.
-const VARIABLE: &str = "QUORATE_TEST_RELEASED";
 
 pub(crate) fn package(options: &str) -> CommandLine {
     CommandLine::new(&format!(
@@ -19,7 +16,7 @@ pub(crate) fn package(options: &str) -> CommandLine {
 
 /// The path of the last release's binary, which exists after [`build_commands`] have run.
 pub(crate) fn binary() -> String {
-    env::var(VARIABLE).unwrap_or_else(|_| format!("{}/target/debug/quorate", directory()))
+    format!("{}/target/debug/quorate", directory())
 }
 
 /// Whether the binary exists, or can be built from the history of this clone.
@@ -47,7 +44,7 @@ pub(crate) fn build_commands() -> Vec<CommandLine> {
 }
 
 fn needs_build() -> bool {
-    env::var(VARIABLE).is_err() && !Path::new(&binary()).is_file()
+    !Path::new(&binary()).is_file()
 }
 
 fn directory() -> String {

@@ -9,30 +9,10 @@ use super::steps::CapturedOutput;
 use super::suite::Level;
 use crate::outcome::Verdict;
 
-/// The set of steps to run, unless `--only` names steps.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) enum Scope {
-    Quick,
-    #[default]
-    Gate,
-    Full,
-    Release,
-}
-
-impl Scope {
-    /// The highest level of the suites in this scope.
-    pub(super) fn level(self) -> Level {
-        match self {
-            Self::Quick | Self::Gate => Level::Gate,
-            Self::Full => Level::Full,
-            Self::Release => Level::Release,
-        }
-    }
-}
-
 #[derive(Debug, Default)]
 pub(crate) struct Options {
-    pub(super) scope: Scope,
+    /// The highest level of the suites to run, unless `--only` names suites.
+    pub(super) level: Level,
     pub(super) only: Vec<String>,
     pub(super) fail_fast: bool,
     /// Skip the steps that have passed on the current commit.
@@ -51,12 +31,11 @@ impl Options {
         let mut rest = arguments.iter().copied();
         while let Some(argument) = rest.next() {
             match argument {
-                "--quick" | "--full" | "--release" if options.scope != Scope::Gate => {
-                    return Err("pass only one of --quick, --full and --release".into());
+                "--full" | "--release" if options.level != Level::Gate => {
+                    return Err("pass only one of --full and --release".into());
                 }
-                "--quick" => options.scope = Scope::Quick,
-                "--full" => options.scope = Scope::Full,
-                "--release" => options.scope = Scope::Release,
+                "--full" => options.level = Level::Full,
+                "--release" => options.level = Level::Release,
                 "--fail-fast" => options.fail_fast = true,
                 "--resume" => options.resume = true,
                 "--status" => options.status = true,
@@ -76,8 +55,8 @@ impl Options {
                 }
             }
         }
-        if options.status && options.scope == Scope::Gate {
-            options.scope = Scope::Release;
+        if options.status && options.level == Level::Gate {
+            options.level = Level::Release;
         }
         if options.is_recorded() {
             if options.tested.is_some() {
@@ -87,23 +66,22 @@ impl Options {
             }
             let random = u32::try_from(RandomState::new().hash_one(()) >> 32)?;
             options.seed.get_or_insert(random);
-        } else if options.resume || options.status || options.seed.is_some() {
-            return Err("--resume, --status and --seed require --full or --release".into());
+        } else if options.resume || options.seed.is_some() {
+            return Err("--resume and --seed require --full or --release".into());
         }
         Ok(options)
     }
 
     /// Whether the run draws a seed, and records its results in the history.
     pub(super) fn is_recorded(&self) -> bool {
-        self.scope.level() > Level::Gate
+        self.level > Level::Gate
     }
 
     /// The command that repeats this run with the same seeds.
     pub(super) fn repeat_command(&self) -> String {
-        match (self.scope, self.seed) {
-            (Scope::Release, Some(seed)) => format!("cargo xtask ci --release --seed {seed}"),
+        match (self.level, self.seed) {
+            (Level::Release, Some(seed)) => format!("cargo xtask ci --release --seed {seed}"),
             (_, Some(seed)) => format!("cargo xtask ci --full --seed {seed}"),
-            (Scope::Quick, None) => "cargo xtask ci --quick".to_owned(),
             (_, None) => "cargo xtask ci".to_owned(),
         }
     }
@@ -130,8 +108,7 @@ mod tests {
         let options = Options::parse(&["--only", "fmt,tidy", "--fail-fast"]).unwrap();
         assert_eq!(options.only, ["fmt", "tidy"]);
         assert!(options.fail_fast);
-        assert_eq!(options.scope, Scope::Gate);
-        assert_eq!(Options::parse(&["--quick"]).unwrap().scope, Scope::Quick);
+        assert_eq!(options.level, Level::Gate);
     }
 
     #[test]
@@ -140,10 +117,8 @@ mod tests {
             "--wat",
             "--only",
             "--resume",
-            "--quick --status",
             "--seed 7",
             "--full --seed x",
-            "--full --quick",
             "--full --release",
             "--full --tested 0 9 Cargo.toml",
             "--tested 0",
@@ -164,8 +139,8 @@ mod tests {
 
     #[test]
     fn status_judges_all_levels_unless_one_is_named() {
-        assert_eq!(Options::parse(&["--status"]).unwrap().scope, Scope::Release);
-        assert_eq!(Options::parse(&["--status", "--full"]).unwrap().scope, Scope::Full);
+        assert_eq!(Options::parse(&["--status"]).unwrap().level, Level::Release);
+        assert_eq!(Options::parse(&["--status", "--full"]).unwrap().level, Level::Full);
     }
 
     #[test]

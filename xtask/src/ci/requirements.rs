@@ -95,8 +95,7 @@ pub(super) const INSTRUCTION_BASELINE: Requirement = Requirement {
 };
 pub(super) const LAST_RELEASE: Requirement = Requirement {
     probe: Probe::Function(|| Ok(release::is_available())),
-    advice: "the last release is not in this clone: run `git fetch --unshallow`, \
-             or set QUORATE_TEST_RELEASED to its binary",
+    advice: "the last release is not in this clone: run `git fetch --unshallow`",
 };
 pub(super) const NETWORK_NAMESPACE: Requirement =
     Requirement::command("unshare --net true", "a network namespace needs root");

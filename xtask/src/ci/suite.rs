@@ -10,9 +10,10 @@ use crate::outcome::Outcome;
 use crate::{optimized, placeholders, variables};
 
 /// When a suite runs. A run of one level includes the lower levels.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Level {
     /// For every change.
+    #[default]
     Gate,
     /// Every night.
     Full,

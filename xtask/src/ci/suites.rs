@@ -17,12 +17,6 @@ use crate::{
 pub(super) const TEST: &str = "test";
 /// The row that makes the optimized build.
 pub(super) const BUILD: &str = "build";
-/// The suites of `--quick`, for the time between a change and its commit.
-pub(super) const QUICK: [&str; 8] =
-    ["fmt", "arrows", "tidy", "python", "shell", "javascript", "clippy", "unit"];
-/// The part of `cargo test` that `--quick` runs. Only `--quick` selects this suite.
-pub(super) const UNIT: Suite =
-    check("unit", Gate, Lines(&["cargo test --quiet --lib --no-fail-fast"]));
 /// From this suite of the full run on, real nodes mostly wait and leave the cores idle.
 pub(super) const FIRST_IDLE: &str = "processes-long";
 /// These suites use the idle cores. They measure no time, and they compile nothing, which would
@@ -215,9 +209,8 @@ mod tests {
     }
 
     #[test]
-    fn quick_suites_are_in_the_gate_and_background_suites_are_not() {
-        let is_in_gate = |name| name == UNIT.name || SUITES[position(name)].level == Gate;
-        assert!(QUICK.into_iter().all(is_in_gate));
+    fn background_suites_are_not_in_the_gate() {
+        let is_in_gate = |name| SUITES[position(name)].level == Gate;
         assert!(!BACKGROUND.into_iter().any(is_in_gate));
         assert!(!is_in_gate(FIRST_IDLE));
     }

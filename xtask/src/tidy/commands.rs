@@ -1,18 +1,15 @@
-//! Checks that every command that clients can send is listed in docs/reference/commands.md and is
-//! used in a test script.
+//! Checks that every command that clients can send is used in a test script.
 //!
 //! The rule extracts the commands from the source text of the command table, so it works even if
 //! that crate does not compile.
 
 use super::finding::Finding;
-use super::leftovers::has_word;
-use super::tree::{Tree, extension, is_recorded};
+use super::tree::{Tree, extension, has_word, is_recorded};
 
 const TABLE: &str = "crates/api/src/command/";
 const CONSTRUCTORS: [&str; 2] = ["Spec::new(", "Spec::data("];
 /// The file of internal commands, which only our own front-ends can send.
 const INTERNAL: &str = "crates/api/src/command/internal.rs";
-const DOCS: &str = "docs/reference/commands.md";
 
 struct Row<'a> {
     name: &'a str,
@@ -21,26 +18,17 @@ struct Row<'a> {
 }
 
 pub(super) fn check(tree: &Tree) -> Vec<Finding> {
-    let scripts = scripts(tree);
+    let (rows, scripts) = (rows(tree), scripts(tree));
+    if rows.is_empty() {
+        return vec![Finding::new(TABLE, 0, "no commands found: update xtask's `commands` rule")];
+    }
     let mut findings = Vec::new();
-    for Row { name, path, line } in rows(tree) {
-        if let Some(docs) = tree.text(DOCS)
-            && !docs.lines().any(|line| has_code(line, name))
-        {
-            findings.push(Finding::new(path, line, format!("{name} has no line in {DOCS}")));
-        }
-        if !scripts.is_empty() && !scripts.iter().any(|script| has_word(script, name)) {
+    for Row { name, path, line } in rows {
+        if !scripts.iter().any(|script| has_word(script, name)) {
             findings.push(Finding::new(path, line, format!("{name} is in no test script")));
         }
     }
     findings
-}
-
-/// Reports how much was checked, so that nobody relies on a rule that checks nothing.
-pub(super) fn summary(tree: &Tree) -> String {
-    let docs = if tree.text(DOCS).is_some() { "checked" } else { "absent, NOT CHECKED" };
-    let scripts = scripts(tree).len();
-    format!("commands: {} in the table; {DOCS} {docs}; {scripts} test scripts", rows(tree).len())
 }
 
 fn rows(tree: &Tree) -> Vec<Row<'_>> {
@@ -70,52 +58,25 @@ fn scripts(tree: &Tree) -> Vec<String> {
     recorded.map(|(_, text)| text.to_uppercase()).collect()
 }
 
-/// Whether a code span in the line starts with the name: `` `GET key` ``.
-fn has_code(line: &str, name: &str) -> bool {
-    line.split('`').skip(1).step_by(2).any(|code| code.split_whitespace().next() == Some(name))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     const ROWS: &str = "//! Strings.\nconst C: &[Spec] = &[\n    Spec::new(Id::Get, \"GET\", 2, Family::String),\n    Spec::data(\n        Id::Set,\n        \"SET\",\n        -3,\n    ),\n];\n";
 
-    fn tree(docs: &str, script: &str) -> Tree {
-        Tree::of(&[
-            ("crates/api/src/command/string.rs", ROWS),
-            (INTERNAL, "Spec::new(Id::KvGet, \"KV.GET\", 2)"),
-            (DOCS, docs),
-            ("crates/resp/testscripts/string/get", script),
-        ])
-    }
-
-    #[test]
-    fn command_without_a_line_in_the_docs_is_reported() {
-        let findings = check(&tree(
-            "# Commands\n\n| `SET key value` | sets |\n| `GETSET` | GET |\n",
-            "get set",
-        ));
-        assert_eq!(findings.len(), 1, "{findings:?}");
-        assert_eq!(
-            findings[0].to_string(),
-            "crates/api/src/command/string.rs:3: GET has no line in docs/reference/commands.md"
-        );
-    }
-
     #[test]
     fn command_in_no_script_is_reported() {
-        let findings = check(&tree("`SET` `GET`\n", "> get key\n"));
+        let findings = check(&Tree::of(&[
+            ("crates/api/src/command/string.rs", ROWS),
+            (INTERNAL, "Spec::new(Id::KvGet, \"KV.GET\", 2)"),
+            ("crates/resp/testscripts/string/get", "> get key\n> getset key 1\n> setnx key 1\n"),
+        ]));
         assert_eq!(findings.len(), 1, "{findings:?}");
         assert!(findings[0].message.starts_with("SET is in no"));
     }
 
     #[test]
-    fn missing_docs_and_scripts_are_noted_in_the_summary_but_are_not_findings() {
-        let tree = Tree::of(&[("crates/api/src/command/string.rs", ROWS)]);
-        assert_eq!(check(&tree), []);
-        assert!(
-            summary(&tree).contains("2 in the table") && summary(&tree).contains("NOT CHECKED")
-        );
+    fn table_without_commands_is_reported() {
+        assert_eq!(check(&Tree::of(&[])).len(), 1);
     }
 }

@@ -4,9 +4,8 @@
 //! query the engine or the keyspace for the property that it needs instead.
 
 use super::finding::Finding;
-use super::leftovers::has_word;
 use super::ratchet::is_test_file;
-use super::tree::Tree;
+use super::tree::{Tree, has_word};
 
 /// Prefixes of the command IDs that the replica may refer to: commands that it sends itself,
 /// commands that run or store Lua, commands whose effects it propagates, and keyless commands that

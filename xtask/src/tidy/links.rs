@@ -6,9 +6,8 @@
 //! keeps the documentation consistent with the code.
 
 use super::finding::Finding;
-use super::leftovers::has_word;
 use super::markdown::{Link, anchors, links};
-use super::tree::{Tree, extension};
+use super::tree::{Tree, extension, has_word};
 
 pub(super) fn check(tree: &Tree) -> Vec<Finding> {
     let mut findings = Vec::new();

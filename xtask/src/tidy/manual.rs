@@ -6,7 +6,7 @@ use super::markdown::{headings, links};
 use super::tree::Tree;
 
 /// The table of contents. mdBook leaves out the pages that are not in it.
-pub(super) const SUMMARY: &str = "docs/SUMMARY.md";
+const SUMMARY: &str = "docs/SUMMARY.md";
 /// The reference folders below `docs`, which have no word limit. All other pages are guides.
 const LOOK_UP: [&str; 3] = ["reference/", "internals/", "design/"];
 const GUIDE_WORDS_MAX: usize = 2_500;

@@ -1,57 +1,21 @@
-//! Enforces a limit on the number of lines per source file, excluding tests. It also lists the
-//! largest files, and reports the median and 90th percentile sizes with their targets.
+//! Enforces a limit on the number of lines per source file, excluding tests.
 
 use super::finding::Finding;
 use super::tree::{Tree, directories, file_name};
 
 const LINES_MAX: usize = 1_000;
-const LINES_LISTED: usize = 800;
-const MEDIAN_AIM: usize = 200;
-const P90_AIM: usize = 500;
-
-const _: () = assert!(P90_AIM < LINES_LISTED && LINES_LISTED < LINES_MAX);
-
 const EXTENSIONS: &[&str] = &["rs", "js", "css", "html", "py", "sh"];
 
 pub(super) fn check(tree: &Tree) -> Vec<Finding> {
-    let too_long = sizes(tree, EXTENSIONS).into_iter().filter(|(lines, _)| *lines > LINES_MAX);
-    too_long
-        .map(|(lines, path)| {
-            Finding::new(
-                path,
-                0,
-                format!("{lines} lines without tests, the wall is at {LINES_MAX}"),
-            )
-        })
-        .collect()
-}
-
-pub(super) fn listing(tree: &Tree) -> String {
-    let mut sizes = sizes(tree, &["rs"]);
-    sizes.sort_unstable();
-    let mut text = format!(
-        "lines per .rs file, tests not counted: median {} (aim {MEDIAN_AIM}), p90 {} (aim {P90_AIM}), {} files",
-        percentile(&sizes, 50),
-        percentile(&sizes, 90),
-        sizes.len(),
-    );
-    for (lines, path) in sizes.iter().rev().take_while(|(lines, _)| *lines > LINES_LISTED) {
-        text.push_str(&format!("\n  {lines:>5} {path}: worth a look, what could move out?"));
+    let mut findings = Vec::new();
+    for (path, text) in tree.texts_with(EXTENSIONS).filter(|(path, _)| !is_test_file(path)) {
+        let lines = lines_without_tests(text);
+        if lines > LINES_MAX {
+            let message = format!("{lines} lines without tests, above {LINES_MAX}: split the file");
+            findings.push(Finding::new(path, 0, message));
+        }
     }
-    text
-}
-
-fn sizes<'a>(tree: &'a Tree, extensions: &'a [&str]) -> Vec<(usize, &'a str)> {
-    tree.texts_with(extensions)
-        .filter(|(path, _)| !is_test_file(path))
-        .map(|(path, text)| (lines_without_tests(text), path))
-        .collect()
-}
-
-/// The smallest size that `percent` percent of the files do not exceed; `sizes` must be sorted.
-fn percentile(sizes: &[(usize, &str)], percent: usize) -> usize {
-    let rank = (sizes.len() * percent).div_ceil(100).saturating_sub(1);
-    sizes.get(rank).map_or(0, |(lines, _)| *lines)
+    findings
 }
 
 pub(super) fn is_test_file(path: &str) -> bool {
@@ -104,20 +68,5 @@ mod tests {
         assert_eq!(lines_without_tests("a\n#[cfg(test)]\nmod tests {\n    b\n}\nc\n"), 2);
         assert_eq!(lines_without_tests("a\n#[cfg(test)]\nmod tests;\nc\n"), 4);
         assert_eq!(lines_without_tests("    #[cfg(test)]\n    fn f() {}\nc\n"), 3);
-    }
-
-    #[test]
-    fn median_and_p90() {
-        let sizes: Vec<(usize, &str)> = (1..=10).map(|lines| (lines, "")).collect();
-        assert_eq!(percentile(&sizes, 50), 5);
-        assert_eq!(percentile(&sizes, 90), 9);
-        assert_eq!(percentile(&[], 50), 0);
-    }
-
-    #[test]
-    fn long_files_are_listed() {
-        let tree = Tree::of(&[("src/a.rs", &"x\n".repeat(801)), ("src/b.rs", "x\n")]);
-        assert!(listing(&tree).contains("801 src/a.rs"));
-        assert!(!listing(&tree).contains("src/b.rs"));
     }
 }

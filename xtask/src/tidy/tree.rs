@@ -97,6 +97,18 @@ pub(super) fn directories(path: &str) -> impl Iterator<Item = &str> {
     path.rsplit_once('/').map_or("", |(directories, _)| directories).split('/')
 }
 
+/// Whether `text` contains `word` as a whole word.
+pub(super) fn has_word(text: &str, word: &str) -> bool {
+    let is_word = |c: char| c.is_alphanumeric() || c == '_';
+    text.match_indices(word).any(|(start, _)| {
+        let (before, rest) = text.split_at(start);
+        let after = rest.strip_prefix(word).unwrap_or_default();
+        // A word that ends in punctuation cannot be the start of a longer word.
+        let continues = word.ends_with(is_word) && after.starts_with(is_word);
+        !before.ends_with(is_word) && !continues
+    })
+}
+
 /// Returns true for recorded inputs and outputs, which must not be changed.
 pub(super) fn is_recorded(path: &str) -> bool {
     let in_tests_data = path.contains("tests/data/") || path.contains("tests/processes/scripts/");
