@@ -1,13 +1,15 @@
 #!/usr/bin/env python3
 """check_stored.py BINARY: checks that BINARY reads all data of every type that releases have stored in tests/data/*/types.
 Replaying their logs must also produce the same digest, or a mixed-version cluster would stop on the mismatch. The same checks cover the backups
-and archived logs in tests/data/archives, the sharded clusters in tests/data/*/shards, and the directories in tests/data/*/redis-server.
+and archived logs in tests/data/archives, the sharded clusters in tests/data/*/shards, the unfinished splits in tests/data/*/splits,
+and the directories in tests/data/*/redis-server.
 
 Prints one line per difference and a summary. The exit code is 0 if there was no difference, and 1 otherwise.
 
 check_stored.py BINARY PREFIX: checks only the cases whose name starts with PREFIX, such as 3c7b5cab/shards.
 check_stored.py --make BINARY FOLDER: adds the archives that FOLDER lacks, with the binary of a release.
 check_stored.py --shards BINARY FOLDER: stores a sharded cluster of each engine, with encrypted backups, in the new FOLDER.
+check_stored.py --splits BINARY FOLDER: stores three-node clusters that were killed during a split in the new FOLDER.
 check_stored.py --redis BINARY FOLDER: stores the directory of a node that was started as redis-server in the new FOLDER.
 check_stored.py --archive BINARY FOLDER: makes a backup and an archived log of every command in the new FOLDER."""
 
@@ -15,16 +17,19 @@ import glob
 import hashlib
 import json
 import os
+import re
 import shutil
 import struct
 import subprocess
 import sys
 from collections.abc import Iterable, Iterator, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 
 import exchanges
+from kit.cluster import Cluster
 from kit.commands import output_of
 from kit.errors import Dead, Failed
 from kit.folders import home, run_suite
@@ -47,6 +52,9 @@ KEEP_HISTORY = ["--history-time", "36500d"]
 CASES = [(engine, kind) for engine in ENGINES for kind in ("stopped", "killed", "commands")]
 # Even with --force, a split by prefix or database first watches the traffic, for one minute by default.
 SPLIT_AT_ONCE = ["--yes", "--force", "--watch", "1ms"]
+# Moving a database to its own shard takes two splits: shard 1 takes all keys from the root group, and shard 2 takes the database from shard 1.
+# While a new shard is `copying`, its parent serves the keys. While it is `forking`, the parent has given them up.
+INTERRUPTIONS = {f"shard-{child}-{step}": (child, step) for child in (1, 2) for step in ("copying", "forking")}
 Command = Sequence[str | bytes | float]
 SEARCHES: list[Command] = [
     ("orders", "@state:{paid}"), ("orders", "@count:[10 (20]"), ("orders", "@name:cups"), ("people", "@city:{c3}"),
@@ -353,7 +361,7 @@ def request_json(node: Node, path: str, body: dict[str, Any] | None = None) -> A
 def read_sharded(node: Node, format_: int = 6) -> dict[str, Any]:
     """Reads the state that a backup of a sharded cluster of that cluster format preserves."""
     found = read(node) | read_format_3(node)
-    layout = request_json(node, "/v1/cluster/shards/changes")
+    layout = shard_changes(node)
     found["slots"] = layout["slots"]
     found["role"] = request_json(node, "/v3/auth/role/get", {"role": "services"})
     found["roles of a user"] = request_json(node, "/v3/auth/user/get", {"name": "operator"})
@@ -435,6 +443,65 @@ def make_sharded(binary: str, data: str, engine: str) -> dict[str, Any]:
 def make_shards(binary: str, data: str) -> None:
     os.makedirs(data)
     save(data, "manifest.json", {engine: make_sharded(binary, data, engine) for engine in ENGINES})
+
+
+def mixed_cluster(binary: str, folder: str) -> Cluster:
+    """Returns three nodes with both engines, which discover each other's current addresses. They are not started yet."""
+    cluster = Cluster(binary, "--max-memory", "1gb", *KEEP_HISTORY, folder=folder)
+    for engine in ("memory", "disk", "memory"):
+        cluster.add("--engine", engine)
+    cluster.expect_members()
+    return cluster
+
+
+def shard_changes(node: Node) -> Any:
+    return request_json(node, "/v1/cluster/shards/changes")
+
+
+def increment_until_failure(node: Node) -> int:
+    """Increments a counter in database 5, and returns the last acknowledged value. The increment that fails may have been applied too."""
+    link, count = node.resp(5), 0
+    try:
+        while not isinstance(link("INCR", "counter"), ReplyError):
+            count += 1
+    except OSError:
+        pass
+    return count
+
+
+def make_interrupted(binary: str, data: str, name: str) -> dict[str, Any]:
+    """Stores a cluster whose nodes were all killed during a split, under writes. Returns the expected contents."""
+    child, step = INTERRUPTIONS[name]
+    cluster = mixed_cluster(binary, home())
+    cluster.start()
+    cluster.wait()
+    node = cluster.members[0]
+    fill(node, large=400)
+    contents = read(node) | read_format_3(node)
+
+    def has_reached_step() -> bool:
+        changes = shard_changes(node)
+        return bool(changes["split"] and changes["progress"]) and (changes["split"]["child"], changes["progress"]["step"]) == (child, step)
+
+    with ThreadPoolExecutor(1) as pool:
+        writer = pool.submit(increment_until_failure, node)
+        try:
+            until("the split starts", lambda: cluster.order(f"shard split --database 5 --no-wait {' '.join(SPLIT_AT_ONCE)}") is not None)
+            until(name, has_reached_step, pause=0.002)
+        finally:
+            cluster.kill()
+    logs = "".join(member.said() for member in cluster.members)
+    reached = [len(set(re.findall(rf"{event} .*(shard \d+)", logs))) for event in ("split-made", "split-ended")]
+    if reached != [child - (step == "copying"), child - 1]:
+        raise Failed(f"{name}: the split continued before the nodes were killed; delete {data} and try again")
+    names = [member.name for member in cluster.members]
+    output_of("tar", "-I", "zstd -19 --long", "--sparse", "-cf", os.path.join(data, name + ".tar.zst"), "-C", cluster.folder, *names)
+    return {"contents": contents, "acknowledged": writer.result()}
+
+
+def make_splits(binary: str, data: str) -> None:
+    os.makedirs(data)
+    save(data, "manifest.json", {name: make_interrupted(binary, data, name) for name in INTERRUPTIONS})
 
 
 def start_as_redis_server(binary: str, folder: str) -> Node:
@@ -532,6 +599,30 @@ def check_sharded(binary: str, data: str, engine: str) -> Iterator[str]:
     node.kill()
 
 
+def check_interrupted(binary: str, data: str, name: str) -> Iterator[str]:
+    """Upgrades a cluster with a full restart. The split must finish without a new command, and every node must serve all acknowledged writes."""
+    cluster, wanted = mixed_cluster(binary, unpack(data, name)), load(data, "manifest.json")[name]
+
+    def has_finished(node: Node) -> bool:
+        node.check()
+        changes = shard_changes(node)
+        return len(changes["slots"]) == 2 and not changes["split"] and not changes["progress"]
+
+    for where in ("after the upgrade", "after another restart"):
+        cluster.start()
+        cluster.wait()
+        for node in cluster.members:
+            until(f"{node.name} finishes the split", lambda: has_finished(node))
+        # Deleting the counter also shows that the new shard accepts and keeps writes.
+        counter = cluster.members[0].resp(5).must("GETDEL", "counter")
+        allowed = [b"%d" % (wanted["acknowledged"] + unknown) for unknown in (0, 1)] if where == "after the upgrade" else [None]
+        if counter not in allowed:
+            yield f"{where}, the counter is {counter!r} instead of one of {allowed}"
+        for node in cluster.members:
+            yield from differences(f"{where}, on {node.name}, ", wanted["contents"], read(node) | read_format_3(node))
+        cluster.kill()
+
+
 def check_redis_server(binary: str, data: str) -> Iterator[str]:
     node = start_as_redis_server(binary, os.path.join(unpack(data, "killed"), "data"))
     yield from differences("", load(data, "manifest.json"), read_redis_server(node))
@@ -553,6 +644,8 @@ def check(binary: str, prefix: str = "") -> bool:
     for pattern, check_folder in (("*/shards", check_sharded), ("archives/*", check_archive)):
         for name, folder in folders_in_data(pattern):
             checks |= {f"{name}, {engine}": check_folder(binary, folder, engine) for engine in ENGINES}
+    for name, folder in folders_in_data("*/splits"):
+        checks |= {f"{name}/{case}": check_interrupted(binary, folder, case) for case in INTERRUPTIONS}
     for name, folder in folders_in_data("b901d0c6/types"):
         checks |= {f"{name}, split, {engine}": check_split(binary, folder, engine) for engine in ENGINES}
     for name, folder in folders_in_data("*/types"):
@@ -583,6 +676,8 @@ def main() -> None:
             make(os.path.abspath(binary), os.path.abspath(data))
         case ["--shards", binary, data]:
             make_shards(os.path.abspath(binary), os.path.abspath(data))
+        case ["--splits", binary, data]:
+            make_splits(os.path.abspath(binary), os.path.abspath(data))
         case ["--redis", binary, data]:
             make_redis_server(os.path.abspath(binary), os.path.abspath(data))
         case ["--archive", binary, data]:
