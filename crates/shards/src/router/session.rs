@@ -42,6 +42,9 @@ pub(super) struct RoutedSession {
     /// router can retry the command after the first split. The root group hands other commands
     /// [back](super::adoption).
     blocking: Option<Box<SavedRequest>>,
+    /// The client has changed users, functions or settings while the cluster was unsharded. The
+    /// first split may overtake such a change, and the new shard must then copy it.
+    has_changed_shared: bool,
     /// The session's ID in the router's client table, allocated on first use.
     id: Option<SessionId>,
     caller: Option<Rc<SessionSettings>>,
@@ -64,6 +67,7 @@ impl RoutedSession {
             shared: Rc::clone(shared),
             direct: shared.root.as_ref().map(|root| root.open_scoped()),
             blocking: None,
+            has_changed_shared: false,
             id: shared.root.is_none().then(|| shared.table.borrow_mut().open()),
             caller: None,
             recipient: None,
@@ -91,7 +95,9 @@ impl RoutedSession {
         if let Some(root) = self.direct.take() {
             self.register();
             let blocking = self.blocking.take().map(|saved| *saved);
-            self.with(|client, routes| client.adopt(routes, root, blocking));
+            self.with(|client, routes| {
+                client.adopt(routes, root, blocking, self.has_changed_shared)
+            });
         }
     }
 
@@ -123,6 +129,7 @@ impl RoutedSession {
         let saved = self.save(&call);
         match &mut self.direct {
             Some(root) if !self.shared.is_routing() => {
+                self.has_changed_shared |= call.spec.routing == Routing::Shared;
                 self.blocking = saved.blocked.is_some().then(|| Box::new(saved));
                 root.submit(call);
             }
@@ -269,7 +276,9 @@ fn update_script_cache(scripts: &SharedScripts, work: &Work) {
 
 impl Session for RoutedSession {
     fn submit(&mut self, call: Call<'_>) {
-        let is_plain = !call.spec.flags.has(Flags::BLOCKING) && self.blocking.is_none();
+        let is_plain = !call.spec.flags.has(Flags::BLOCKING)
+            && call.spec.routing != Routing::Shared
+            && self.blocking.is_none();
         match &mut self.direct {
             Some(root) if is_plain && !self.shared.is_routing() => root.submit(call),
             _ => self.submit_slow_path(call),
@@ -281,6 +290,8 @@ impl Session for RoutedSession {
             && !self.shared.is_routing()
         {
             self.blocking = None;
+            self.has_changed_shared |=
+                transaction.calls.iter().any(|call| call.spec.routing == Routing::Shared);
             return root.transact(transaction);
         }
         let work = Work::Transaction(Box::new(transaction));

@@ -206,3 +206,21 @@ fn a_session_that_was_idle_during_the_first_split_drains_the_root_group() {
     world.answers(&mut client);
     assert_eq!(executed(&world), ["1: SET a 2"]);
 }
+
+#[test]
+fn a_change_of_users_that_the_first_split_overtakes_waits_for_the_new_shard() {
+    let mut world = Fixture::new(1, 0);
+    let mut client = world.open();
+    let first = split(&world);
+    world.cluster.stalled.borrow_mut().insert(ShardId::ROOT);
+    send(&mut client, &["ACL.DELETE ann"]);
+    world.cluster.shared_revision.set(1);
+    world.plan(&first);
+    world.cluster.split(&first);
+    world.machine.put(first.child, Location::Local);
+    world.cluster.stalled.borrow_mut().clear();
+    world.settle();
+    assert!(client.poll().is_pending());
+    world.run_for(6_000);
+    assert!(matches!(first_error(&mut world, &mut client), Some(Error::Unknown { .. })));
+}

@@ -92,6 +92,8 @@ pub(super) struct Cluster {
     pub(super) indexes: RefCell<BTreeSet<(Vec<u8>, Vec<u8>)>>,
     /// The groups that execute no requests, as if they had no quorum.
     pub(super) stalled: RefCell<BTreeSet<ShardId>>,
+    /// The revision of the root group's users, functions and settings. No shard ever copies them.
+    pub(super) shared_revision: Cell<u64>,
 }
 
 struct Request {
@@ -336,7 +338,7 @@ impl Group for Member {
         false
     }
     fn shared_revision(&self) -> u64 {
-        0
+        self.0.shared_revision.get()
     }
     fn limit_tracking(&self, _: usize) {}
 }
