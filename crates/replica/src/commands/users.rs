@@ -33,9 +33,9 @@ pub(crate) struct UserConditions {
 }
 
 impl UserConditions {
-    /// Returns the user ID and conditions for the next command of the session `shared_session`.
-    pub(crate) fn of(keyspace: &Keyspace, shared_session: &SharedSession) -> Self {
-        let (users, conditions) = (keyspace.users(), shared_session.conditions());
+    /// Returns the user ID and conditions for the next command of `session`.
+    pub(crate) fn of(keyspace: &Keyspace, session: &SharedSession) -> Self {
+        let (users, conditions) = (keyspace.users(), session.conditions());
         match conditions.acl_version {
             // While the `default` user has no stored record, its commands need no explicit ACL
             // version.
@@ -148,7 +148,8 @@ impl AclChangeTracker {
         };
         let done: Vec<_> = self.spreading.extract_if(.., is_done).collect();
         let any = !done.is_empty();
-        for PendingAclChange { reply_handle, reply, missing, .. } in done {
+        for PendingAclChange { reply_handle, reply, mut missing, .. } in done {
+            missing.extend((!is_durable).then(|| on.node()));
             if !missing.is_empty() {
                 let members =
                     Vec::from_iter(missing.iter().map(|node| on.name_of(*node))).join(", ");
@@ -172,7 +173,7 @@ impl AclChangeTracker {
 
     /// Stops waiting for a member that has become unreachable, and drops its requests.
     pub(crate) fn member_lost(&mut self, node: NodeId) {
-        self.asked.retain(|(index_waiter, _)| *index_waiter != node);
+        self.asked.retain(|(member, _)| *member != node);
         for change in &mut self.spreading {
             change.missing.remove(&node);
         }
