@@ -7,6 +7,7 @@
 //! marker that the state is complete, and a record of detected corruption for the next start. The
 //! engine verifies everything that it reads from these files, and reports corruption.
 
+mod corrupting;
 mod engine;
 mod state;
 
@@ -18,6 +19,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use quorate_engine::{Engine, EngineError, EngineFactory, EngineKind, MemoryEngine};
 use quorate_env::Disk;
 
+pub use self::corrupting::{CORRUPTED_KEY, CorruptNode, CorruptingFactory};
 use self::engine::SimDiskEngine;
 use self::state::State;
 

@@ -28,7 +28,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use self::process::Process;
 use crate::check::whole;
 use crate::cluster::{self, BootFn, NodeSpec};
-use crate::engines::SimEngineFactory;
+use crate::engines::{CorruptingFactory, SimEngineFactory};
 use crate::observe::MemberObserver;
 use crate::resp::{Frame, Reader, encode};
 
@@ -79,6 +79,11 @@ fn config(spec: &NodeSpec) -> Config {
     if spec.engine == EngineKind::Disk {
         config.cellar = Arc::new(SimEngineFactory::new(Arc::clone(&spec.env.disk)));
     }
+    if spec.tuning.is_corruptible {
+        let victim = &spec.watch.memory.corrupted;
+        config.cellar =
+            Arc::new(CorruptingFactory::new(&config.cellar, spec.host.0.into(), victim));
+    }
     let others = spec.members.iter().filter(|member| member.number != spec.number);
     config.entrance = match spec.entrance {
         cluster::JoinMode::Bootstraps => JoinMode::Bootstrap,
@@ -126,6 +131,7 @@ async fn live(spec: NodeSpec, mut config: Config, started: Rc<StartHook>) {
         Err(ServeError::Node(error)) => return tracing::error!(%error, "not started"),
         Err(error @ ServeError::Listen { .. }) => return tracing::error!(%error, "no port"),
     };
+    spec.watch.memory.add_pool(spec.host, server.node().buffers());
     if let Some(process) = &process {
         process.members.running.borrow_mut().insert(ShardId::ROOT, server.node().clone());
         process.members.api.replace(Some(server.api()));
@@ -178,7 +184,10 @@ async fn take_order(mut stream: Box<dyn Stream>, node: Rc<dyn Api>) -> Option<()
     };
     let answer = match outcome {
         Ok(AdminReply::Refused(why)) => Frame::Error(format!("REFUSED {why}")),
-        Ok(AdminReply::Status(status)) => Frame::Array(status.members.iter().map(row).collect()),
+        Ok(AdminReply::Status(status)) => {
+            let is_listed = |it: &&MemberStatus| words != ["SETTLED"] || !is_replacing(it);
+            Frame::Array(status.members.iter().filter(is_listed).map(row).collect())
+        }
         Ok(AdminReply::Moves(all)) => {
             Frame::Array(all.iter().map(|it| Frame::Bulk(it.to_string())).collect())
         }
@@ -254,7 +263,8 @@ fn request(words: &[&str]) -> Option<AdminRequest> {
         ["ADOPT"] => AdminRequest::Shards(Order::Adopt),
         ["BALANCE"] => AdminRequest::Balance { dry_run: false },
         ["BALANCE", "DRY"] => AdminRequest::Balance { dry_run: true },
-        ["STATUS"] => AdminRequest::ClusterStatus,
+        // SETTLED omits the nodes that have yet to replace a voter.
+        ["STATUS" | "SETTLED"] => AdminRequest::ClusterStatus,
         _ => return None,
     })
 }
@@ -265,10 +275,14 @@ fn parse_prefix(word: &str) -> Option<Prefix> {
     Prefix::new(db.parse().ok()?, text).ok()
 }
 
+fn is_replacing(member: &MemberStatus) -> bool {
+    matches!(member.wish, Wish::Replaces(_))
+}
+
 /// Encodes a member's name and whether it counts as a voter.
 fn row(member: &MemberStatus) -> Frame {
     // A node that replaces the only voter is promoted before the old voter leaves.
-    let settled = !matches!(member.wish, Wish::Replaces(_));
+    let settled = !is_replacing(member);
     // A member is a spare only while the policy has all its voters, so no vote is missing.
     let may = if (member.voter && settled) || member.is_spare { VOTES } else { LEARNS };
     Frame::Array(vec![Frame::Bulk(member.id.clone()), Frame::Bulk(may.to_owned())])

@@ -23,13 +23,13 @@ use crate::check::completeness::CommittedLog;
 use crate::check::election::Elections;
 use crate::check::following::{self, CopiedConfig};
 use crate::check::log_matching::Logs;
-use crate::check::machine::StateReports;
+use crate::check::machine::{self, StateReports};
 use crate::check::removals::Removals;
 use crate::check::splits::{self, Owners};
 use crate::check::violation::Violation;
 use crate::client::versioned::SharedState;
 use crate::cluster::DATA_DIR;
-use crate::fault::TriggerPoint;
+use crate::fault::{MemoryFaults, TriggerPoint};
 use crate::world::{HostId, World};
 
 /// The maximum number of violations reported per property. Further ones have the same cause.
@@ -89,6 +89,7 @@ pub struct RunObserver {
     most_excess: Cell<u64>,
     most_voters: Cell<usize>,
     hashing: Cell<HashFrequency>,
+    pub(crate) memory: MemoryFaults,
     /// If this is set, each node that starts runs these clients.
     pub versioned: OnceCell<Rc<SharedState>>,
 }
@@ -175,6 +176,10 @@ impl RunObserver {
 
     /// Records a violation, unless its property has reached the reporting limit.
     pub(crate) fn tell(&self, violation: Violation) {
+        // After this fault, the final reads check instead that all nodes agree again.
+        if self.memory.was_corrupted() && violation.property == machine::SAFETY {
+            return;
+        }
         let mut all = self.violations.borrow_mut();
         if all.iter().filter(|it| it.property == violation.property).count() < TOLD_MAX {
             all.push(violation);

@@ -22,6 +22,7 @@ use crate::client::operator::{
     LayoutChange, OperatorQueue, Request, RoleChange, Verdict, operator,
 };
 use crate::client::probe::{ProbeTargets, Progress, probe};
+use crate::client::swarm::Family;
 use crate::client::versioned::SharedState;
 use crate::client::workload::{TAGS_IN_GROWTH, session};
 use crate::client::{Clients, ReadLevel, shards, swarm, web};
@@ -261,6 +262,10 @@ impl<'a> Run<'a> {
             self.cluster.give_zones();
             self.operator_queue.order(Request::Policy(setup.nodes));
         }
+        if setup.families.contains(Family::Quotas) && setup.growth == GrowthMode::Drawn {
+            self.operator_queue.order(Request::Reshape(LayoutChange::Namespace));
+            self.operator_queue.order(Request::Reshape(LayoutChange::Quota));
+        }
         if setup.together {
             self.cluster.bootstrap_together();
         }
@@ -467,6 +472,7 @@ impl<'a> Run<'a> {
             self.world.set_clock_right(host);
             self.world.resume(host);
         }
+        self.cluster.watch().memory.repair();
         self.world.wire().heal_all();
         self.world.set_slow_lanes(Vec::new());
         self.hear_operator();

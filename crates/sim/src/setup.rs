@@ -169,7 +169,7 @@ impl Setup {
             setup.engines = EngineMix::Memory;
             setup.lifetimes = ExpiryCheck::Ignored;
         }
-        Self { profile: setup.profile.with_swarm(), ..setup }
+        Self { profile: setup.profile.with_swarm(&setup.families), ..setup }
     }
 
     /// Returns true if the cluster is sharded or may become sharded.

@@ -14,8 +14,16 @@ use crate::world::Random;
 
 /// The worker threads whose jobs keep a speculative execution, a long entry, a staged write or a
 /// read in progress.
-const SLOW_LANES: &[&str] =
-    &["scripts", "script-reads", "long-entries", "long-reads", "staging", "large-values"];
+const SLOW_LANES: &[&str] = &[
+    "scripts",
+    "script-reads",
+    "long-entries",
+    "long-reads",
+    "staging",
+    "large-values",
+    "reads",
+    "searches",
+];
 
 /// The deviations from a node's usual behaviour. The default changes nothing.
 #[derive(Clone, Debug, Default)]
@@ -32,6 +40,8 @@ pub struct Tuning {
     pub encrypts: bool,
     /// Whether the disks need free space even to overwrite, as with Btrfs or ZFS.
     pub copies_on_write: bool,
+    /// Whether a fault can make the engines return a wrong value.
+    pub is_corruptible: bool,
 }
 
 /// Leaves the bytes of a connection as they are, because TLS draws random numbers that a seed
@@ -63,9 +73,11 @@ impl Tuning {
         let mut ms = |choices: &[u64]| {
             random.pick(choices).filter(|ms| **ms > 0).map(|ms| Duration::from_millis(*ms))
         };
-        let slow = |lane: &&'static str| Some((*lane, ms(&[0, 20, 200, 200, 1_500])?));
+        let slow = |lane: &&'static str| {
+            Some((*lane, ms(&[0, 0, 20, 20, 200, 200, 200, 1_500, 1_500, 5_000])?))
+        };
         let slow_lanes = SLOW_LANES.iter().filter_map(slow).collect();
-        let (busy_threshold, patience) = (ms(&[0, 0, 100, 700]), ms(&[0, 0, 0, 1_000]));
+        let (busy_threshold, patience) = (ms(&[0, 0, 100, 700]), ms(&[0, 0, 0, 0, 1_000, 300]));
         let policy = match random.below(4) {
             0 => EvictionPolicy::VolatileTtl,
             1 => EvictionPolicy::Volatile(EvictionOrder::Random),
@@ -76,7 +88,16 @@ impl Tuning {
         let megabytes = 2 + families.heavy_count();
         let memory = families.contains(Family::Eviction).then_some((megabytes << 20, policy));
         let (encrypts, copies_on_write) = (random.one_in(2), random.one_in(3));
-        Self { slow_lanes, busy_threshold, patience, memory, encrypts, copies_on_write }
+        let is_corruptible = families.contains(Family::Divergence);
+        Self {
+            slow_lanes,
+            busy_threshold,
+            patience,
+            memory,
+            encrypts,
+            copies_on_write,
+            is_corruptible,
+        }
     }
 
     /// Applies the settings to the configuration of a node.

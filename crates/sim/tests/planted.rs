@@ -200,7 +200,8 @@ const fn place(bug: PlantedBug) -> BugSearch {
         }
         // The leader must hold a draft or run a trial, which registers and counters never cause.
         PlantedBug::DeposedLeaderForwardsFirst => BugSearch {
-            families: Some("scripts,queues,pipelines"),
+            families: None,
+            seeds: 200,
             properties: &["honest", "once", "order"],
             ..everywhere
         },

@@ -11,6 +11,9 @@ use quorate_consensus::{Index, NodeId, Term};
 
 use super::violation::Violation;
 
+/// The name of this property in a violation.
+pub const SAFETY: &str = "state machine safety";
+
 /// The state of a member at an index.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct State {
@@ -54,7 +57,7 @@ impl StateReports {
         let last = self.applied.insert(node, index);
         if last.is_some_and(|last| last.next() != index) {
             let evidence = format!("node {} applied {index} after {last:?}", node.0);
-            return Some(Violation::new("state machine safety", evidence));
+            return Some(Violation::new(SAFETY, evidence));
         }
         self.inherited(node, index, term, state)
     }
@@ -72,7 +75,7 @@ impl StateReports {
         if first != term {
             let evidence =
                 format!("entries of terms {} and {} applied at {index}", first.0, term.0);
-            return Some(Violation::new("state machine safety", evidence));
+            return Some(Violation::new(SAFETY, evidence));
         }
         self.compare(node, index, state)
     }
@@ -94,6 +97,6 @@ impl StateReports {
                 node.0, first.node.0, first.state
             )
         };
-        differs.then(|| Violation::new("state machine safety", evidence()))
+        differs.then(|| Violation::new(SAFETY, evidence()))
     }
 }

@@ -13,6 +13,7 @@ use quorate_env::tasks::Task;
 use quorate_env::{Env, Stream};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
+use super::swarm::quotas;
 use super::within;
 use crate::check::votes::{self, ExpectedRole};
 use crate::member::VOTES;
@@ -31,6 +32,8 @@ const ATTEMPTS_MAX: u32 = 8;
 
 /// The maximum number of queued shard changes, and also of attempts for each change.
 const RESHAPINGS_MAX: usize = 3;
+/// The maximum number of attempts for a shard change at the start of a run.
+const INITIAL_ATTEMPTS_MAX: usize = 12;
 
 /// The number of consecutive "no member" replies after which a node is known not to be a member.
 const ABSENT: u32 = 12;
@@ -64,6 +67,10 @@ pub enum LayoutChange {
     Cancel,
     /// Balance the shards across the nodes.
     Balance,
+    /// Give the keys of the swarm's quota family a namespace.
+    Namespace,
+    /// Limit the memory of that namespace.
+    Quota,
 }
 
 /// A request for the operator to carry out.
@@ -301,8 +308,12 @@ async fn reshape(
         LayoutChange::SplitSlot(slot) => format!("SPLIT {slot}"),
         LayoutChange::Cancel => "CANCEL".to_owned(),
         LayoutChange::Balance => "BALANCE".to_owned(),
+        LayoutChange::Namespace => format!("NAMESPACE 1 0/{}", quotas::PREFIX),
+        LayoutChange::Quota => format!("QUOTA {} 0/{}", quotas::BYTES, quotas::PREFIX),
     };
-    for _ in 0..RESHAPINGS_MAX {
+    // A namespace is requested while the nodes are still joining, and a quota during its split.
+    let is_initial = matches!(order, LayoutChange::Namespace | LayoutChange::Quota);
+    for _ in 0..if is_initial { INITIAL_ATTEMPTS_MAX } else { RESHAPINGS_MAX } {
         match ask_anyone(env, operator_queue, &Vec::from_iter(words.split(' '))).await {
             AdminOutcome::Done | AdminOutcome::Members(_) => return Some(Verdict::Reshaped(order)),
             AdminOutcome::Unknown => break,
@@ -332,7 +343,7 @@ async fn succeed(
         }
         env.clock.sleep(RETRY).await;
     }
-    let mut refused = 0;
+    let (mut in_doubt, mut refused) = (false, 0);
     loop {
         let words: &[&str] = &["JOIN", name, addr, old];
         // The old node may have been demoted or lost its log. It then cannot be replaced in one
@@ -341,12 +352,15 @@ async fn succeed(
         match ask_anyone(env, operator_queue, words).await {
             AdminOutcome::Done => break,
             AdminOutcome::Refused(_) => refused += 1,
-            AdminOutcome::NotApplied | AdminOutcome::Unknown | AdminOutcome::Members(_) => {}
+            AdminOutcome::Unknown => in_doubt |= refused < ATTEMPTS_MAX,
+            AdminOutcome::NotApplied | AdminOutcome::Members(_) => {}
         }
         env.clock.sleep(RETRY).await;
     }
+    // A replacement with an unknown outcome may have started, although later attempts were refused.
+    let status = if in_doubt { "SETTLED" } else { "STATUS" };
     loop {
-        let answer = ask_anyone(env, operator_queue, &["STATUS"]).await;
+        let answer = ask_anyone(env, operator_queue, &[status]).await;
         if let AdminOutcome::Members(members) = answer {
             let votes = members.get(name) == Some(&true);
             // At the maximum number of voters, a node added beside the old one remains a learner.

@@ -10,6 +10,7 @@
 
 mod bulk;
 mod departures;
+mod divergence;
 mod eviction;
 mod large;
 mod last_reads;
@@ -17,6 +18,7 @@ mod permissions;
 mod pipelines;
 mod pubsub;
 mod queues;
+pub(super) mod quotas;
 mod scripts;
 mod search;
 mod semaphore;
@@ -98,6 +100,10 @@ families! {
     Search: search, 1;
     /// Users whose permissions are revoked while they write.
     Permissions: permissions, 1;
+    /// Keys that exceed the quota of their namespace.
+    Quotas: quotas, 1;
+    /// A counter whose value a fault corrupts on one node.
+    Divergence: divergence, 1;
 }
 
 /// The families that a run uses.
@@ -149,8 +155,9 @@ impl Families {
         // that starts while the disk is nearly full fails with OOM at its first write.
         let names = |cause: Cause| error.starts_with(&format!("OOM {} script: ", cause.text()));
         let is_disk_full = names(Cause::DiskFull) || names(Cause::FollowerDisksFull);
+        let has_limit = self.contains(Family::Eviction) || self.contains(Family::Quotas);
         (!self.is_empty() && (error.starts_with("BUSY ") || is_disk_full))
-            || (self.contains(Family::Eviction) && error.starts_with("OOM "))
+            || (has_limit && error.starts_with("OOM "))
     }
 }
 

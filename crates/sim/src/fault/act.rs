@@ -65,6 +65,18 @@ pub enum FaultAction {
     FillDisk(HostId, u64),
     /// The disk regains its free space.
     FreeSpace(HostId, u64),
+    /// The process can open no further file.
+    ExhaustFiles(HostId),
+    /// The process can open files again.
+    FreeFiles(HostId),
+    /// The node's buffer pool is over its limit.
+    FillBuffers(HostId),
+    /// The node's buffer pool regains its memory.
+    FreeBuffers(HostId),
+    /// The node reads a wrong value from one key.
+    CorruptMemory(HostId),
+    /// The node reads the stored value again.
+    RepairMemory(HostId),
     /// The next syncs fail.
     FailSyncs(HostId, u32),
     /// The next writes fail.
@@ -159,6 +171,12 @@ impl FaultAction {
             | Self::HastenDisk(host, _)
             | Self::FillDisk(host, _)
             | Self::FreeSpace(host, _)
+            | Self::ExhaustFiles(host)
+            | Self::FreeFiles(host)
+            | Self::FillBuffers(host)
+            | Self::FreeBuffers(host)
+            | Self::CorruptMemory(host)
+            | Self::RepairMemory(host)
             | Self::FailSyncs(host, _)
             | Self::FailWrites(host, _)
             | Self::FailReads(host, _)
@@ -220,6 +238,12 @@ impl FaultAction {
             }
             Self::SlowDisk(host, factor) => world.disk(host).slow(factor),
             Self::FillDisk(host, bytes) => world.disk(host).fill(bytes),
+            Self::ExhaustFiles(host) => world.disk(host).set_out_of_files(true),
+            Self::FillBuffers(host) => cluster.watch().memory.fill_buffers(host),
+            Self::CorruptMemory(host) => {
+                cluster.watch().memory.corrupt(host);
+                return true;
+            }
             Self::FlipBit(host) => return harm(world, host, Corruption::Flip),
             Self::LoseFile(host) => return harm(world, host, Corruption::Lose),
             Self::LoseSector(host) => {
@@ -275,6 +299,9 @@ impl FaultAction {
             Self::RateBack(host, ppm) => world.take_clock_rate_back(host, ppm),
             Self::HastenDisk(host, factor) => world.disk(host).hasten(factor),
             Self::FreeSpace(host, bytes) => world.disk(host).free_space(bytes),
+            Self::FreeFiles(host) => world.disk(host).set_out_of_files(false),
+            Self::FreeBuffers(host) => cluster.watch().memory.free_buffers(host),
+            Self::RepairMemory(_) => cluster.watch().memory.corrupted.end(),
             Self::FailSyncs(host, count) => world.disk(host).fail_syncs(count),
             Self::FailWrites(host, count) => world.disk(host).fail_writes(count),
             Self::FailReads(host, count) => world.disk(host).fail_reads(count),
@@ -299,6 +326,9 @@ impl FaultAction {
             | Self::ClockRate(..)
             | Self::SlowDisk(..)
             | Self::FillDisk(..)
+            | Self::ExhaustFiles(_)
+            | Self::FillBuffers(_)
+            | Self::CorruptMemory(_)
             | Self::FlipBit(_)
             | Self::LoseFile(_)
             | Self::LoseSector(_)

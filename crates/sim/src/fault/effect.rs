@@ -54,7 +54,8 @@ impl Effects {
             Verdict::Reshaped(LayoutChange::SplitSlot(_)) => FaultKind::SplitSlot,
             Verdict::Reshaped(LayoutChange::Cancel) => FaultKind::CancelSplit,
             Verdict::Reshaped(LayoutChange::Balance) => FaultKind::Balance,
-            Verdict::Stays(_) => return,
+            Verdict::Reshaped(LayoutChange::Namespace | LayoutChange::Quota)
+            | Verdict::Stays(_) => return,
         });
     }
 

@@ -78,6 +78,13 @@ kinds! {
     FullDisk,
     /// All disks are full for a while.
     FullDisks,
+    /// A process has too many open files for a while.
+    ExhaustFiles,
+    /// Other clients hold all of a node's buffer memory for a while.
+    FillBuffers,
+    /// A node reads a wrong value, which no checksum detects. Only a minority of the nodes is
+    /// affected.
+    CorruptMemory,
     /// A sync fails.
     FailSync,
     /// A write fails, and a part of it may have been written.
@@ -149,7 +156,12 @@ impl FaultKind {
     pub fn is_damage(self) -> bool {
         matches!(
             self,
-            Self::FlipBit | Self::StrayWrite | Self::LoseFile | Self::LoseSector | Self::LoseShard
+            Self::CorruptMemory
+                | Self::FlipBit
+                | Self::StrayWrite
+                | Self::LoseFile
+                | Self::LoseSector
+                | Self::LoseShard
         )
     }
 

@@ -192,6 +192,15 @@ impl PlanBuilder<'_> {
             | FaultKind::FlipBit
             | FaultKind::StrayWrite
             | FaultKind::LoseFile => self.disk(at, over, host, kind),
+            FaultKind::ExhaustFiles => {
+                self.add(at, FaultAction::ExhaustFiles(host));
+                self.add(over, FaultAction::FreeFiles(host));
+            }
+            FaultKind::FillBuffers => {
+                self.add(at, FaultAction::FillBuffers(host));
+                self.add(over, FaultAction::FreeBuffers(host));
+            }
+            FaultKind::CorruptMemory => self.corrupt_memory(at, over),
             FaultKind::LoseSector => self.lose_sector(at, over),
             FaultKind::CutAtHandOver
             | FaultKind::LateAnswers
@@ -337,6 +346,12 @@ impl PlanBuilder<'_> {
             self.add(at, FaultAction::CutGroup(group, links.clone()));
             self.add(over, FaultAction::HealGroup(group, links));
         }
+    }
+
+    fn corrupt_memory(&mut self, at: SimTime, over: SimTime) {
+        let Some(victim) = self.random.pick(self.host_set.minority()).copied() else { return };
+        self.add(at, FaultAction::CorruptMemory(victim));
+        self.add(over, FaultAction::RepairMemory(victim));
     }
 
     fn lose_shard(&mut self, at: SimTime, over: SimTime) {

@@ -5,6 +5,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use super::kind::FaultKind;
+use crate::client::swarm::{Families, Family};
 use crate::world::Random;
 
 /// The faults that a run may have.
@@ -73,7 +74,14 @@ impl Profile {
     /// two or three.
     pub fn all() -> Self {
         let mut kinds = FaultKind::ALL.to_vec();
-        let elsewhere = [FaultKind::Exit, FaultKind::AtLeaderState, FaultKind::AtSnapshot];
+        let elsewhere = [
+            FaultKind::Exit,
+            FaultKind::AtLeaderState,
+            FaultKind::AtSnapshot,
+            FaultKind::ExhaustFiles,
+            FaultKind::FillBuffers,
+            FaultKind::CorruptMemory,
+        ];
         kinds.retain(|kind| !elsewhere.contains(kind) && !kind.needs_shards());
         // Extra weight for a rare case: a follower with a full disk is sent entries that it has
         // missed.
@@ -288,13 +296,19 @@ impl Profile {
         self
     }
 
-    /// Adds the faults that trigger on a leader state or a snapshot, unless the profile has no
-    /// faults. No seed excludes the first kind.
+    /// Adds the faults that need the large commands and long jobs of `families`, unless the profile
+    /// has no faults. No seed excludes the faults at a leader state.
     #[must_use]
-    pub fn with_swarm(mut self) -> Self {
+    pub fn with_swarm(mut self, families: &Families) -> Self {
         let weight = self.kinds.len().div_ceil(10);
         self.kinds.extend(std::iter::repeat_n(FaultKind::AtLeaderState, weight));
         self.kinds.extend(std::iter::repeat_n(FaultKind::AtSnapshot, weight / 2));
+        for kind in [FaultKind::ExhaustFiles, FaultKind::FillBuffers] {
+            self.kinds.extend(std::iter::repeat_n(kind, weight / 2));
+        }
+        if families.contains(Family::Divergence) {
+            self.kinds.extend(std::iter::repeat_n(FaultKind::CorruptMemory, weight / 2));
+        }
         self
     }
 

@@ -110,7 +110,10 @@ impl Disk for SimDisk {
     }
 
     fn list(&self, dir: &Path) -> io::Result<Vec<String>> {
-        self.operate(format_args!("list {}", dir.display()), |device| device.names.list(dir))
+        self.operate(format_args!("list {}", dir.display()), |device| {
+            device.check_files()?;
+            device.names.list(dir)
+        })
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
@@ -128,7 +131,10 @@ impl Disk for SimDisk {
     }
 
     fn sync_dir(&self, dir: &Path) -> io::Result<()> {
-        self.operate(format_args!("sync dir {}", dir.display()), |device| device.sync_dir(dir))
+        self.operate(format_args!("sync dir {}", dir.display()), |device| {
+            device.check_files()?;
+            device.sync_dir(dir)
+        })
     }
 
     fn exists(&self, path: &Path) -> io::Result<bool> {

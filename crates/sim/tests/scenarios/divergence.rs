@@ -7,11 +7,10 @@ use std::time::Duration;
 use quorate_engine::{EngineFactory, EngineKind};
 use quorate_node::Config;
 use quorate_sim::cluster::{NodeSpec, OPERATOR_PORT};
-use quorate_sim::engines::SimEngineFactory;
+use quorate_sim::engines::{CorruptNode, CorruptingFactory, SimEngineFactory};
 use quorate_sim::resp::Frame;
 use quorate_sim::world::KillMode;
 
-use crate::rotting::{CorruptNode, CorruptingFactory};
 use crate::sim::{Sim, is_not_applied, ok};
 
 /// A snapshot threshold so low that a restart loads the engine's state.

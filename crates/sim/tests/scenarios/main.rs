@@ -43,7 +43,6 @@ mod queues;
 mod random;
 mod removal;
 mod replacement;
-mod rotting;
 mod round_trips;
 mod scale;
 mod scripts;

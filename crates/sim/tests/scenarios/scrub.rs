@@ -7,9 +7,9 @@ use std::time::Duration;
 
 use quorate_node::Config;
 use quorate_sim::cluster::NodeSpec;
+use quorate_sim::engines::{CorruptNode, CorruptingFactory};
 use quorate_sim::world::KillMode;
 
-use crate::rotting::{CorruptNode, CorruptingFactory};
 use crate::sim::{Sim, ok};
 
 const EVERY: Duration = Duration::from_secs(4);

@@ -3,12 +3,20 @@
 
 use super::{Session, queues};
 
+const WRITES_MAX: u64 = 40;
+
 pub(super) async fn step(session: &mut Session) -> Option<()> {
     let tag = session.tag();
     let queue = queues::list(session, &tag);
     let mut producer = session.sibling();
     if session.one_in(3) {
         session.post(session.push(&session.log(&tag)));
+    } else if session.one_in(4) {
+        // The pop still waits for the session's earlier writes when the client leaves.
+        for _ in 0..session.below(WRITES_MAX) {
+            session.post(session.push(&session.log(&tag)));
+        }
+        session.post(queues::pop(session, &queue, "0"));
     } else {
         session.post(queues::pop(session, &queue, "0"));
         session.exchange(session.moment(400)).await;

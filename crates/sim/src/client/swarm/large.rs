@@ -7,11 +7,19 @@ use crate::ledger::{ContainerKind, Effect, Request};
 const VALUE_BYTES_MAX: u64 = 300_000;
 /// Enough arguments that the entry is applied on a worker thread instead of the event loop.
 const LONG_ARGUMENTS: usize = 8_300;
+/// So many elements that the read waits in the queue for very large reads.
+const LONG_SAMPLE: &str = "-33000";
 
 pub(super) async fn step(session: &mut Session) -> Option<()> {
     let tag = session.tag();
     // These writes are slow to simulate, so all clients together send only a few in each round.
     session.claim(&format!("large {}", session.below(3))).then_some(())?;
+    if session.one_in(3) {
+        let set = format!("{tag}sampled");
+        session.post(Request::new(&["SADD", &set, "a"]));
+        session.post(Request::new(&["SRANDMEMBER", &set, LONG_SAMPLE]));
+        return Some(());
+    }
     if session.one_in(2) {
         let missing = format!("{tag}x");
         let delete = Request::new(&[&["DEL"], &*vec![&*missing; LONG_ARGUMENTS]].concat());

@@ -3,17 +3,26 @@
 
 use quorate_env::Env;
 
-use super::{Session, search, staged, streams};
+use super::{Family, Session, divergence, search, staged, streams};
 use crate::client::Clients;
 use crate::ledger::{Container, ContainerKind, Effect, Request};
 
 /// Reads every container through any of `nodes`, and retries until each read succeeds.
 pub(in crate::client) async fn read_last(clients: &Clients, env: &Env, nodes: &[String]) {
     let containers = clients.ledger.borrow().containers();
-    let mut session = Session::new(Clients { nodes: nodes.into(), ..clients.clone() }, env.clone());
+    let open = |nodes: &[String]| {
+        Session::new(Clients { nodes: nodes.into(), ..clients.clone() }, env.clone())
+    };
+    let mut session = open(nodes);
     for container in containers {
         while read(&mut session, &container).await.is_none() {
             session.disconnect("the last read failed");
+            session.pause(100).await;
+        }
+    }
+    if clients.families.contains(Family::Divergence) {
+        let mut sessions = Vec::from_iter(nodes.chunks(1).map(open));
+        while divergence::compare(&mut sessions).await.is_none() {
             session.pause(100).await;
         }
     }

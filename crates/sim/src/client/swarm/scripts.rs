@@ -15,6 +15,18 @@ const APPEND_AND_PUSH: &str = "redis.call('RPUSH', KEYS[2], ARGV[3]) \
     return redis.call('RPUSH', KEYS[1], ARGV[2])";
 const POP: &str = "return redis.call('LPOP', KEYS[1])";
 const COUNT: &str = "return redis.call('LLEN', KEYS[1])";
+/// Makes the calls that the node answers without the keyspace.
+const ASK_NODE: &str = "redis.call('PING') redis.call('TIME') redis.call('SELECT', 0) \
+    redis.call('INFO') redis.call('PUBSUB', 'NUMPAT') redis.log(redis.LOG_DEBUG, 'asked') \
+    assert(redis.acl_check_cmd('LLEN', KEYS[1]))";
+/// Scripts that append, and then reply or write more than fits into a log entry. They must have no
+/// effect.
+const TOO_LARGE: [&str; 2] = [
+    "redis.call('RPUSH', KEYS[1], ARGV[2]) local all, part = {}, string.rep('v', 2^20) \
+    for at = 1, 50 do all[at] = part end return all",
+    "redis.call('RPUSH', KEYS[1], ARGV[2]) local part = string.rep('v', 2^20) \
+    for _ = 1, 50 do redis.call('SET', KEYS[1] .. '.large', part) end",
+];
 
 /// Returns a call of `body`, after work of a random duration.
 fn script(session: &Session, command: &str, body: &str, keys: &[&str], args: &[&str]) -> Request {
@@ -32,7 +44,7 @@ pub(super) async fn step(session: &mut Session) -> Option<()> {
     let (log, queue) = (session.log(&tag), queues::list(session, &tag));
     let (first, second) = (session.token(), session.token());
     let tokens = [&*first.to_string(), &*second.to_string()];
-    let request = match session.below(16) {
+    let request = match session.below(20) {
         0 => {
             session.sibling().ask_tokens(Request::new(&["SCRIPT", "KILL"])).await?;
             return Some(());
@@ -56,6 +68,21 @@ pub(super) async fn step(session: &mut Session) -> Option<()> {
                     return answer.number().map(|_| session.count("swarm: a stored script ran"));
                 }
             }
+        }
+        11 => {
+            let body = format!("{ASK_NODE} {}", session.pick(&[COUNT, APPEND]));
+            let is_write = body.ends_with(APPEND);
+            let effect = if is_write { Effect::Put(first) } else { Effect::Count };
+            let command = if is_write { "EVAL" } else { "EVAL_RO" };
+            script(session, command, &body, &[&log.name], &tokens).with(&log, effect)
+        }
+        12 => {
+            script(session, "EVAL_RO", APPEND, &[&log.name], &tokens).with(&log, Effect::Put(first))
+        }
+        // These scripts are slow to simulate, so at most one runs in each round.
+        13 if session.one_in(8) && session.claim("too large") => {
+            script(session, "EVAL", session.pick(&TOO_LARGE), &[&log.name], &tokens)
+                .with(&log, Effect::Put(first))
         }
         _ => script(session, "EVAL", APPEND, &[&log.name], &tokens).with(&log, Effect::Put(first)),
     };

@@ -70,13 +70,14 @@ impl<'a> DiskControl<'a> {
     /// Cancels the effects of [`DiskControl::fail_in`], [`DiskControl::fail_power_after`],
     /// [`DiskControl::fail_syncs`],
     /// [`DiskControl::fail_writes`], [`DiskControl::fail_reads`], [`DiskControl::stray_writes`],
-    /// [`DiskControl::fill`] and [`DiskControl::slow`].
+    /// [`DiskControl::set_out_of_files`], [`DiskControl::fill`] and [`DiskControl::slow`].
     pub fn repair(self) {
         self.with(|device| {
             device.power_fails_at = None;
             device.failing_syncs = 0;
             device.failing_writes = 0;
             device.failing_reads = 0;
+            device.is_out_of_files = false;
             device.stray = None;
             device.aim = None;
             device.full.end_all();
@@ -101,6 +102,12 @@ impl<'a> DiskControl<'a> {
     pub fn fail_reads(self, count: u32) {
         self.note(format_args!("{count} reads are to fail"));
         self.with(|device| device.failing_reads = count);
+    }
+
+    /// Sets whether operations that need a new file descriptor fail with `EMFILE`.
+    pub fn set_out_of_files(self, is_out: bool) {
+        self.note(format_args!("too many open files: {is_out}"));
+        self.with(|device| device.is_out_of_files = is_out);
     }
 
     /// Misdirects the next `count` writes to files in `dir`, which still report success. Each lands

@@ -39,6 +39,8 @@ pub(crate) struct Device {
     pub(crate) failing_writes: u32,
     /// How many of the next reads will fail.
     pub(crate) failing_reads: u32,
+    /// Whether the process has reached its limit of open files.
+    pub(crate) is_out_of_files: bool,
     pub(crate) stray: Option<MisdirectedWrite>,
     pub(crate) aim: Option<ArmedFailure>,
     /// For each log, the last write if it was misdirected: its inode, bytes and intended offset.
@@ -133,6 +135,7 @@ impl Device {
             failing_syncs: 0,
             failing_writes: 0,
             failing_reads: 0,
+            is_out_of_files: false,
             stray: None,
             aim: None,
             last_strays: BTreeMap::new(),
@@ -165,7 +168,14 @@ impl Device {
         Ok(())
     }
 
+    /// Fails if the process cannot get another file descriptor.
+    pub(crate) fn check_files(&self) -> io::Result<()> {
+        const EMFILE: i32 = 24;
+        if self.is_out_of_files { Err(io::Error::from_raw_os_error(EMFILE)) } else { Ok(()) }
+    }
+
     pub(crate) fn open(&mut self, path: &Path, mode: OpenMode) -> io::Result<InodeId> {
+        self.check_files()?;
         if mode != OpenMode::CreateNew {
             return self.names.get(path).ok_or_else(|| io::ErrorKind::NotFound.into());
         }

@@ -14,27 +14,29 @@ use quorate_engine::{
 };
 
 /// The key whose record is read with a corrupted last byte.
-const KEY: &[u8] = b"precious";
+pub const CORRUPTED_KEY: &str = "precious";
 
 /// The number of the node whose reads are currently corrupted, or 0 for none.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct CorruptNode(Arc<AtomicU64>);
+pub struct CorruptNode(Arc<AtomicU64>);
 
 impl CorruptNode {
-    pub(crate) fn begin(&self, number: u64) {
+    /// Corrupts the reads of the node `number`.
+    pub fn begin(&self, number: u64) {
         self.0.store(number, Ordering::Relaxed);
     }
 
-    pub(crate) fn end(&self) {
+    /// Makes all reads correct again.
+    pub fn end(&self) {
         self.begin(0);
     }
 }
 
 /// An engine factory whose engines can return corrupted data.
-pub(crate) struct CorruptingFactory {
+pub struct CorruptingFactory {
     inner: Arc<dyn EngineFactory>,
     number: u64,
-    rot: CorruptNode,
+    victim: CorruptNode,
 }
 
 impl fmt::Debug for CorruptingFactory {
@@ -44,12 +46,13 @@ impl fmt::Debug for CorruptingFactory {
 }
 
 impl CorruptingFactory {
-    pub(crate) fn new(inner: &Arc<dyn EngineFactory>, number: u64, rot: &CorruptNode) -> Self {
-        Self { inner: Arc::clone(inner), number, rot: rot.clone() }
+    /// Wraps the factory of the node `number`.
+    pub fn new(inner: &Arc<dyn EngineFactory>, number: u64, victim: &CorruptNode) -> Self {
+        Self { inner: Arc::clone(inner), number, victim: victim.clone() }
     }
 
-    fn shelf(&self, inner: Box<dyn Engine>) -> Box<dyn Engine> {
-        Box::new(CorruptingReader { inner, number: self.number, rot: self.rot.clone() })
+    fn wrap(&self, inner: Box<dyn Engine>) -> Box<dyn Engine> {
+        Box::new(CorruptingReader { inner, number: self.number, victim: self.victim.clone() })
     }
 }
 
@@ -59,7 +62,7 @@ impl EngineFactory for CorruptingFactory {
     }
 
     fn open(&self, dir: &Path) -> Result<Option<Box<dyn Engine>>, EngineError> {
-        Ok(self.inner.open(dir)?.map(|engine| self.shelf(engine)))
+        Ok(self.inner.open(dir)?.map(|engine| self.wrap(engine)))
     }
 
     fn look(&self, dir: &Path) -> Result<Option<Box<dyn Engine>>, EngineError> {
@@ -67,11 +70,15 @@ impl EngineFactory for CorruptingFactory {
     }
 
     fn fresh(&self, dir: &Path) -> Result<Box<dyn Engine>, EngineError> {
-        self.inner.fresh(dir).map(|engine| self.shelf(engine))
+        self.inner.fresh(dir).map(|engine| self.wrap(engine))
     }
 
     fn clear(&self, dir: &Path) -> Result<(), EngineError> {
         self.inner.clear(dir)
+    }
+
+    fn part(&self, parts: u16) -> Option<Arc<dyn EngineFactory>> {
+        Some(Arc::new(Self::new(&self.inner.part(parts)?, self.number, &self.victim)))
     }
 }
 
@@ -79,14 +86,15 @@ impl EngineFactory for CorruptingFactory {
 struct CorruptingReader<T> {
     inner: T,
     number: u64,
-    rot: CorruptNode,
+    victim: CorruptNode,
 }
 
 impl<T> CorruptingReader<T> {
     /// The wrong value that is read instead of `value`.
-    fn rotten(&self, key: &[u8], value: &FoundValue<'_>) -> Option<Bytes> {
-        let rots = self.rot.0.load(Ordering::Relaxed) == self.number && key.ends_with(KEY);
-        let mut changed = if rots { value.to_vec() } else { Vec::new() };
+    fn corrupted(&self, key: &[u8], value: &FoundValue<'_>) -> Option<Bytes> {
+        let is_corrupted = self.victim.0.load(Ordering::Relaxed) == self.number
+            && key.ends_with(CORRUPTED_KEY.as_bytes());
+        let mut changed = if is_corrupted { value.to_vec() } else { Vec::new() };
         *changed.last_mut()? ^= 1;
         Some(changed.into())
     }
@@ -95,12 +103,12 @@ impl<T> CorruptingReader<T> {
 impl<T: Reader> Reader for CorruptingReader<T> {
     fn get(&self, key: &[u8]) -> Result<Option<FoundValue<'_>>, EngineError> {
         let found = self.inner.get(key)?;
-        Ok(found.map(|value| self.rotten(key, &value).map_or(value, FoundValue::Given)))
+        Ok(found.map(|value| self.corrupted(key, &value).map_or(value, FoundValue::Given)))
     }
 
     fn visit(&self, from: &[u8], to: &[u8], visitor: Visitor<'_>) -> Result<(), EngineError> {
         self.inner.visit(from, to, &mut |key, value| -> ControlFlow<()> {
-            match self.rotten(key, value) {
+            match self.corrupted(key, value) {
                 Some(changed) => visitor(key, &FoundValue::Given(changed)),
                 None => visitor(key, value),
             }
@@ -109,7 +117,7 @@ impl<T: Reader> Reader for CorruptingReader<T> {
 
     fn visit_back(&self, from: &[u8], to: &[u8], visitor: Visitor<'_>) -> Result<(), EngineError> {
         self.inner.visit_back(from, to, &mut |key, value| -> ControlFlow<()> {
-            match self.rotten(key, value) {
+            match self.corrupted(key, value) {
                 Some(changed) => visitor(key, &FoundValue::Given(changed)),
                 None => visitor(key, value),
             }
@@ -156,7 +164,7 @@ impl Engine for CorruptingReader<Box<dyn Engine>> {
         Box::new(CorruptingReader {
             inner: self.inner.view(),
             number: self.number,
-            rot: self.rot.clone(),
+            victim: self.victim.clone(),
         })
     }
 

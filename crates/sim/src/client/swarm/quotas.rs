@@ -1,0 +1,32 @@
+//! Writes keys that exceed the quota of their namespace, if the cluster can have shards. A write
+//! that is rejected at the quota must have no effect.
+
+use super::Session;
+use crate::ledger::{Effect, Request};
+
+/// The prefix of the namespace's keys.
+pub(crate) const PREFIX: &str = "quota:";
+/// The quota of the namespace.
+pub(crate) const BYTES: u64 = 150_000;
+const TTL_MS: &str = "2500";
+const SCRIPT: &str = "local length = redis.call('RPUSH', KEYS[1], ARGV[1]) \
+    redis.call('SET', KEYS[2], string.rep('v', ARGV[2]), 'PX', ARGV[3]) return length";
+
+pub(super) async fn step(session: &mut Session) -> Option<()> {
+    // One hash tag, because keys that are spread over several shards cannot get a namespace.
+    let tag = format!("{PREFIX}{{q}}");
+    let (log, token) = (session.log(&tag), session.token());
+    let (key, bytes) = (format!("{tag}{}", session.below(8)), session.below(BYTES / 2).to_string());
+    session.post(if session.one_in(2) {
+        let token_text = token.to_string();
+        Request::new(&["EVAL", SCRIPT, "2", &log.name, &key, &token_text, &bytes, TTL_MS])
+            .with(&log, Effect::Put(token))
+    } else {
+        Request::transaction([
+            session.push(&log),
+            Request::new(&["SETRANGE", &key, &bytes, "v"]),
+            Request::new(&["PEXPIRE", &key, TTL_MS]),
+        ])
+    });
+    Some(())
+}
