@@ -18,7 +18,9 @@ export const closePages = () => Promise.all(browser.contexts().map((it) => it.cl
 
 /** @param {import("playwright-core").Route} route */
 function fromSource(route) {
-  const [, page, ...file] = new URL(route.request().url()).pathname.split("/");
+  const path = new URL(route.request().url()).pathname;
+  // A proxy may add a prefix.
+  const [, page, ...file] = path.slice(path.search(/\/(dashboard|drill)\//)).split("/");
   const crate = page === "drill" ? "app" : "http";
   return route.fulfill({ path: join(import.meta.dirname, "../../crates", crate, "web", ...file) });
 }
@@ -27,13 +29,13 @@ function fromSource(route) {
  * Opens `url` for the rest of `test`.
  *
  * Chromium logs each request that fails, however the page handles it. `failures` matches those that
- * the test causes on purpose.
+ * the test causes on purpose. With `login`, the page starts with that user's session.
  *
  * @param {import("node:test").TestContext} test
  * @param {string} url
- * @param {import("playwright-core").BrowserContextOptions & {failures?: RegExp}} [options]
+ * @param {import("playwright-core").BrowserContextOptions & {failures?: RegExp, login?: {user: string, password: string}}} [options]
  */
-export async function open(test, url, { failures, ...options } = {}) {
+export async function open(test, url, { failures, login, ...options } = {}) {
   const context = await browser.newContext({ viewport: { width: 1280, height: 800 }, ...options });
   context.setDefaultTimeout(PATIENCE_MS);
   if (process.env.QUORATE_TEST_UNBUILT)
@@ -55,6 +57,13 @@ export async function open(test, url, { failures, ...options } = {}) {
     await context.close();
     assert.deepEqual(faults, []);
   });
+  if (login) {
+    const response = await context.request.post(new URL("session", url).href, { data: login });
+    const { origin, pathname } = new URL(url);
+    const localStorage = [{ name: `session ${pathname}`, value: (await response.json()).token }];
+    const cookies = await context.cookies();
+    await context.setStorageState({ cookies, origins: [{ origin, localStorage }] });
+  }
   await page.goto(url);
   return page;
 }

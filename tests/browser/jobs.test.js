@@ -27,7 +27,7 @@ beforeEach(() => node.run(["FLUSHALL"], ...commands, ...UNEXPIRED));
 
 /** The user cannot write, which proves that the lists only read. */
 const openQueues = (/** @type {import("node:test").TestContext} */ t) =>
-  open(t, `${node.url}#/queues`, { httpCredentials: { username: "reader", password: "reads" } });
+  open(t, `${node.url}#/queues`, { login: { user: "reader", password: "reads" } });
 
 /** @param {Page} page */
 async function rows(page) {
@@ -101,8 +101,8 @@ test("a user who may read only some keys sees the rest, and causes few denials",
   const keys = ["rq:failed:*", "rq:wip:*", "rq:job:*", "bull:video:wait", "bull:video:paused"];
   const rules = ["on", ">reads", "+@read", "+info", ...keys.map((it) => `%R~${it}`)];
   await node.run(["ACL", "SETUSER", "partial", ...rules], ["ACL", "LOG", "RESET"]);
-  const httpCredentials = { username: "partial", password: "reads" };
-  const page = await open(t, `${node.url}#/queues/0/RQ:failed:reports`, { httpCredentials });
+  const login = { user: "partial", password: "reads" };
+  const page = await open(t, `${node.url}#/queues/0/RQ:failed:reports`, { login });
   assert.match((await rows(page))[0], /^operator.truediv .*Cannot read the job's error: NOPERM/);
   await page.goto(`${node.url}#/queues/0/BullMQ:waiting:video`);
   await sees(page, "Permission denied.");
@@ -144,8 +144,8 @@ test("delayed jobs of each library show when they are due", async (t) => {
     ["ZADD", "rq:scheduled:reports", 1798815600, "monthly"],
     ["RPUSH", "shop", JSON.stringify({ headers: { id: "later", eta }, properties: {} })],
   );
-  const httpCredentials = { username: "reader", password: "reads" };
-  const page = await open(t, `${node.url}#/queues`, { httpCredentials, timezoneId: "UTC" });
+  const login = { user: "reader", password: "reads" };
+  const page = await open(t, `${node.url}#/queues`, { login, timezoneId: "UTC" });
   for (const [path, due] of Object.entries({
     "Celery:waiting:shop": "15:00:00",
     "RQ:scheduled:reports": "15:00:00",
@@ -250,9 +250,9 @@ test("RQ's expired entries are not counted, and the job of a dead worker has fai
 
 test("new queues appear without a manual search, with the permissions that the manual names", async (t) => {
   await node.run(["ACL", "SETUSER", "least", "on", ">reads", "%R~*", "+@read", "+select"]);
-  const httpCredentials = { username: "least", password: "reads" };
+  const login = { user: "least", password: "reads" };
   const page = await open(t, `${node.url}#/queues/2`, {
-    httpCredentials,
+    login,
     failures: /status of 403/,
   });
   await sees(page, "No lists or streams found.");

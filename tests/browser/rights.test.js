@@ -24,12 +24,7 @@ await node.run(
  * @param {string} username
  */
 const openAs = (t, username, password = username) =>
-  open(t, node.url, { httpCredentials: { username, password }, failures: /status of 403/ });
-
-test("without a password there is no page", async () => {
-  const answer = await fetch(node.url, { headers: { accept: "text/html,application/xhtml+xml" } });
-  assert.equal(answer.status, 401);
-});
+  open(t, node.url, { login: { user: username, password }, failures: /status of 403/ });
 
 test("a user without rights is told so in every view, and sees no data", async (t) => {
   const page = await openAs(t, "nobody");
@@ -112,7 +107,7 @@ test("an administrator sees users without their passwords, refusals and backups"
   await checkLooks(page, "backups");
   const [download] = await Promise.all([
     page.waitForEvent("download"),
-    page.getByRole("link", { name: "Download a backup" }).click(),
+    click(page, "Download a backup"),
   ]);
   assert.match(download.suggestedFilename(), /^quorate-[\d-]{10}\.qbk$/);
   execFileSync(String(process.env.QUORATE_TEST_BINARY), [
@@ -122,14 +117,34 @@ test("an administrator sees users without their passwords, refusals and backups"
   ]);
 });
 
+/**
+ * A browser attaches a cached HTTP Basic password to the requests of any site, unlike a session.
+ *
+ * @param {import("node:test").TestContext} t
+ */
+async function openWithCachedPassword(t) {
+  const httpCredentials = { username: "default", password: "secret" };
+  const page = await open(t, node.url, { httpCredentials, failures: /status of 401/ });
+  // Only a request without the header of the page receives the challenge of HTTP Basic.
+  await page.evaluate(() => fetch("session"));
+  await page.reload();
+  await sees(card(page, "State"), "Available");
+  return page;
+}
+
+test("a logout overrides a password that the browser has cached", async (t) => {
+  const page = await openWithCachedPassword(t);
+  await click(page, "Log out");
+  await page.getByRole("heading", { name: "Log in" }).waitFor();
+});
+
 test("another site's page can neither write, read nor frame, though the user is logged in", async (t) => {
   const site = createServer((_, response) =>
     response.setHeader("content-type", "text/html").end("<p>"),
   );
   await once(site.listen(8000, "127.0.0.1"), "listening");
   t.after(() => site.close().closeAllConnections());
-  const dashboard = await openAs(t, "default", "secret");
-  await sees(card(dashboard, "State"), "Available");
+  const dashboard = await openWithCachedPassword(t);
   const page = await dashboard.context().newPage();
   await page.goto("http://127.0.0.1:8000/");
 
@@ -158,8 +173,7 @@ test("another site's page can't tell whether a key exists", async (t) => {
   );
   await once(site.listen(8001, "127.0.0.1"), "listening");
   t.after(() => site.close().closeAllConnections());
-  const dashboard = await openAs(t, "default", "secret");
-  await sees(card(dashboard, "State"), "Available");
+  const dashboard = await openWithCachedPassword(t);
   const page = await dashboard.context().newPage();
   await page.goto("http://127.0.0.1:8001/");
 

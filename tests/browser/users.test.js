@@ -26,8 +26,8 @@ test("a preset is shown by name, unless its rules were changed", async (t) => {
     ["ACL", "SETUSER", "selector", "(~* +set)"],
     ["ACL", "SETUSER", "writable", "~a*"],
   );
-  const httpCredentials = { username: "default", password: "secret" };
-  const page = await open(t, `${node.url}#/users`, { httpCredentials });
+  const login = { user: "default", password: "secret" };
+  const page = await open(t, `${node.url}#/users`, { login });
   await sees(page, "quorate user add");
   const users = card(page, "Users and ACL rules");
   await users.getByText("reader, keys shop:*").click();

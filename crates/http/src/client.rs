@@ -37,6 +37,7 @@ use crate::peer::Peer;
 use crate::pipe::Pipe;
 use crate::rights::{self, Denial, Verdict};
 use crate::server::relay::Relays;
+use crate::session::{self, Sessions};
 use crate::{audit, idempotency};
 use quorate_api::{Figures, Histogram};
 
@@ -70,6 +71,10 @@ pub(crate) struct Client {
     logins: Arc<Authenticator>,
     peer: Arc<Peer>,
     caller: Caller,
+    /// Begins and verifies dashboard sessions, if this server supports them.
+    pub(crate) sessions: Option<Arc<Sessions>>,
+    /// The expiry time of the request's session, if it has one.
+    session_end_ms: Option<u64>,
     /// The current users. A caller may have lost permissions since its request began.
     users: Option<watch::Receiver<Arc<Users>>>,
 }
@@ -161,6 +166,8 @@ impl Client {
             logins: Arc::new(Authenticator::new(options.password.as_deref(), options.is_unlocked)),
             peer: Arc::default(),
             caller: Caller::Free(AclVersion::IMPLIED),
+            sessions: Sessions::new(options).map(Arc::new),
+            session_end_ms: None,
             users: options.users.clone(),
         }
     }
@@ -171,6 +178,7 @@ impl Client {
         shared: &Arc<Self>,
         peer: &Arc<Peer>,
         caller: Caller,
+        session_end_ms: Option<u64>,
         is_limited: bool,
     ) -> RequestClient {
         peer.account.set_user(&caller.name());
@@ -178,7 +186,18 @@ impl Client {
             Caller::Known(..) if !is_limited => Caller::Free(AclVersion::TRUSTED),
             caller => caller,
         };
-        RequestClient(Arc::new(Self { caller, peer: Arc::clone(peer), ..Self::clone(shared) }))
+        let peer = Arc::clone(peer);
+        RequestClient(Arc::new(Self { peer, caller, session_end_ms, ..Self::clone(shared) }))
+    }
+
+    /// Returns the name of the request's user.
+    pub(crate) fn user_name(&self) -> Bytes {
+        self.caller.name()
+    }
+
+    /// Returns the current users.
+    pub(crate) fn users(&self) -> Arc<Users> {
+        self.users.as_ref().map_or_else(Arc::default, |it| Arc::clone(&it.borrow()))
     }
 
     fn actor(&self) -> Actor {
@@ -187,7 +206,12 @@ impl Client {
 
     /// Runs the permission `check` on the caller's current user, and returns the ACL version.
     fn check(&self, check: impl FnOnce(&StoredUser) -> Verdict) -> Result<AclVersion, Problem> {
-        let users = self.users.as_ref().map_or_else(Arc::default, |it| Arc::clone(&it.borrow()));
+        if let (Some(end_ms), Some(clock)) = (self.session_end_ms, &self.clock)
+            && clock.wall_ms() >= end_ms
+        {
+            return Err(session::ended());
+        }
+        let users = self.users();
         match self.caller.now(&users) {
             Ok((rights, known)) => {
                 let verdict = known.map_or(Ok(()), |known| check(&users.as_operator(known)));
@@ -372,6 +396,11 @@ impl Client {
         self.check(|_| Ok(())).is_ok()
     }
 
+    /// True if the request has a session, and that session is no longer valid.
+    pub(crate) fn has_session_ended(&self) -> bool {
+        self.session_end_ms.is_some() && !self.is_logged_in()
+    }
+
     /// Checks the permission to execute `request`.
     pub(crate) fn may_execute(&self, request: &impl Request) -> Result<(), Problem> {
         let args = request.args();
@@ -433,6 +462,13 @@ impl Client {
         let backup = self.handle.back_up(consistency).await;
         record.end(backup.as_ref().map_or_else(Outcome::of_error, |_| Outcome::Ok));
         Ok(backup?)
+    }
+
+    /// Checks that [`Self::back_up`] would be permitted, and that the cluster has a quorum.
+    pub(crate) async fn may_back_up(&self) -> Result<(), Problem> {
+        self.check(rights::check_backup)?;
+        self.handle.catch_up().await?;
+        self.check(rights::check_backup).map(drop)
     }
 
     /// Returns the node's status without a permission check, for health checks.

@@ -6,11 +6,12 @@
 use std::future::ready;
 
 use axum::Router;
-use axum::http::{HeaderMap, HeaderValue, header};
+use axum::http::request::Parts;
+use axum::http::{HeaderMap, HeaderValue, Method, header};
 use axum::response::Response;
 use axum::routing::get;
 
-use crate::answer;
+use crate::{answer, index};
 
 /// The content security policy. It forbids external resources, inline scripts and framing by other
 /// sites. Trusted types stop the browser from parsing a string as HTML, so a key stays text even if
@@ -90,6 +91,7 @@ const FILES: &[(&str, &str)] = files![
     "queues/libraries.js",
     "queues/list.js",
     "queues/readers.js",
+    "session.js",
     "settings.js",
     "slowlog.js",
     "totals.js",
@@ -115,6 +117,21 @@ const FILES: &[(&str, &str)] = files![
 /// Returns the dashboard's HTML page if the request for `/` comes from a browser.
 pub(crate) fn page_for(headers: &HeaderMap) -> Option<Response> {
     is_navigation(headers).then(|| file("index.html", include_str!("../web/index.html")))
+}
+
+/// Returns the static file that a request without credentials asks for: the login page and its
+/// resources, or the reference to which the page links. These files contain no data.
+pub(crate) fn public_file(head: &Parts) -> Option<Response> {
+    if !matches!(head.method, Method::GET | Method::HEAD) {
+        return None;
+    }
+    let mut response = match head.uri.path() {
+        "/" => page_for(&head.headers)?,
+        "/docs/HTTP.md" if is_navigation(&head.headers) => answer::text(index::REFERENCE),
+        path => return FILES.iter().find(|it| it.0 == path).map(|it| file(path, it.1)),
+    };
+    response.headers_mut().insert(header::VARY, HeaderValue::from_static("accept"));
+    Some(response)
 }
 
 /// True if a browser asks for something to show in a window or a frame.

@@ -44,12 +44,28 @@ impl Guard {
 
     /// Recognizes a readiness check without credentials, on a node that requires authentication.
     pub(crate) fn probe(&self, head: &Parts, peer: &Peer) -> Option<Probe> {
-        (READINESS_PATHS.contains(&head.uri.path()) && self.login.is_missing(&head.headers, peer))
+        (READINESS_PATHS.contains(&head.uri.path()) && self.is_login_missing(head, peer))
             .then_some(Probe)
     }
 
-    /// The checks for a request that another front-end answers: all except the login.
-    pub(crate) fn check_mounted(&self, head: &Parts) -> Result<(), Problem> {
+    /// True if credentials are required, and the request has none.
+    pub(crate) fn is_login_missing(&self, head: &Parts, peer: &Peer) -> bool {
+        self.login.is_missing(&head.headers, peer)
+    }
+
+    /// Records in the audit log that a login as `user` has failed.
+    pub(crate) fn note_wrong_password(&self, user: &[u8], peer: &Peer) {
+        self.login.note_wrong_password(user, peer);
+    }
+
+    /// Records in the audit log that a session was rejected.
+    pub(crate) fn note_wrong_token(&self, peer: &Peer) {
+        self.login.note_wrong_token(peer);
+    }
+
+    /// Runs all checks except authentication: for the login page, for sessions, and for requests
+    /// that another front-end answers.
+    pub(crate) fn check_without_login(&self, head: &Parts) -> Result<(), Problem> {
         let authority = authority::of(head)?;
         self.hosts.check(authority.as_ref())?;
         check_page(head, authority.as_ref())

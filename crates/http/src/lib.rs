@@ -49,6 +49,7 @@ mod query;
 mod quotas;
 mod rights;
 mod server;
+mod session;
 pub mod settings;
 mod shards;
 mod status;

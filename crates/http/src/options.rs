@@ -33,6 +33,9 @@ pub struct Options {
     pub is_unlocked: bool,
     /// The stored ACL users, or `None` if the node never has any.
     pub users: Option<watch::Receiver<Arc<Users>>>,
+    /// The keys for dashboard sessions, if the members share any. The first one signs, and all are
+    /// accepted. Without keys, a session is valid only on this node, until the node restarts.
+    pub session_keys: Vec<Vec<u8>>,
     /// Names (with or without a port) that clients use for this node, besides IP addresses and
     /// `localhost`; `*` allows every name.
     pub hosts: Vec<String>,
@@ -85,6 +88,7 @@ impl Options {
             password: None,
             is_unlocked: false,
             users: None,
+            session_keys: Vec::new(),
             hosts: Vec::new(),
             consistency: Consistency::Linearizable,
             txn_limits: TxnLimits::DEFAULT,
@@ -104,7 +108,7 @@ impl Options {
     }
 }
 
-/// Leaves out the password, so that it is never written to logs.
+/// Leaves out the password and the keys, so that they are never written to logs.
 impl fmt::Debug for Options {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Options")

@@ -25,6 +25,9 @@ pub struct Peer {
     pub certified_names: Vec<String>,
     /// True if the connection uses TLS.
     pub is_encrypted: bool,
+    /// True if another member has forwarded the request.
+    #[serde(skip)]
+    pub(crate) is_forwarded: bool,
     /// The connection's account in the node's buffer pool.
     #[serde(skip)]
     pub account: Account,
@@ -39,6 +42,7 @@ impl Peer {
             addr: stream.peer_addr(),
             local_addr: stream.local_addr(),
             certified_names: stream.certified_names().to_vec(),
+            is_forwarded: false,
             account: Account::default(),
             open_ended: AtomicUsize::new(0),
             is_encrypted: stream.is_encrypted(),

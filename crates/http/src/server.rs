@@ -14,6 +14,7 @@ use axum::response::{IntoResponse, Response};
 use quorate_api::acl::{AclVersion, Caller};
 use quorate_api::audit::Record;
 use quorate_api::buffers::Pool;
+use quorate_api::versioned::first;
 use quorate_api::{Error, Figures, Handle};
 use quorate_env::browsers;
 use tokio::sync::mpsc;
@@ -28,9 +29,11 @@ use crate::guard::Guard;
 use crate::mount::Mount;
 use crate::options::Options;
 use crate::peer::Peer;
+use crate::session::challenge::Challenge;
+use crate::session::{Proof, Session};
 use crate::{
     backup, cluster, commands, dashboard, doctor, events, health, history, index, keys, log,
-    metrics, plan, settings, v1, versioned,
+    metrics, plan, session, settings, v1, versioned,
 };
 
 /// The capacity of the queue of denials for ACL LOG.
@@ -38,7 +41,7 @@ const DENIALS_MAX: usize = 128;
 
 /// Answers HTTP requests for one node; shared by all of its connections.
 pub struct Server {
-    guard: Guard,
+    pub(crate) guard: Guard,
     router: Router,
     mount: Option<Mount>,
     pub(crate) client: Arc<Client>,
@@ -154,7 +157,8 @@ impl Server {
             ("/health", Some(mount)) => mount.answer(peer, (head, Body::empty())).await,
             (path, _) if path == "/metrics" || health::is_asked(path) => {
                 let anybody = Caller::Free(AclVersion::TRUSTED);
-                head.extensions.insert(Client::opened_for(&self.client, peer, anybody, false));
+                let client = Client::opened_for(&self.client, peer, anybody, None, false);
+                head.extensions.insert(client);
                 head.extensions.insert(health::Probe);
                 let routing = self.router.clone().oneshot(Request::from_parts(head, Body::empty()));
                 Ok(routing.await.unwrap_or_else(|never| match never {}))
@@ -164,10 +168,7 @@ impl Server {
                 "This port serves only /metrics, /health, /livez and /readyz.",
             )),
         };
-        let mut response = self.dressed(answer.unwrap_or_else(IntoResponse::into_response));
-        // Otherwise unauthenticated clients could hold all of the node's connections.
-        response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
-        response
+        closing(self.dressed(answer.unwrap_or_else(IntoResponse::into_response)))
     }
 
     /// Adds the headers that every response has, and counts the response.
@@ -188,7 +189,7 @@ impl Server {
     }
 
     async fn mounted(&self, mount: &Mount, peer: &Arc<Peer>, request: (Parts, Body)) -> Response {
-        let answer = match self.guard.check_mounted(&request.0) {
+        let answer = match self.guard.check_without_login(&request.0) {
             Ok(()) => mount.answer(peer, request).await,
             Err(problem) => {
                 Err(problem.with_header(header::CONNECTION, HeaderValue::from_static("close")))
@@ -203,6 +204,20 @@ impl Server {
             // Box the future, so that it does not enlarge the future of other requests.
             return Box::pin(self.mounted(mount, peer, (head, body))).await;
         }
+        if session::is_change(&head) {
+            let changed = Box::pin(self.change_session(peer, &head, body)).await;
+            return closing(Challenge::Session.apply(changed.into_response()));
+        }
+        if let Some(proof) = session::proof(&head, peer) {
+            return Box::pin(self.in_session(peer, (head, body), &proof)).await;
+        }
+        session::apply_logout(&mut head);
+        if self.guard.is_login_missing(&head, peer)
+            && let Some(file) = dashboard::public_file(&head)
+        {
+            return closing(self.guard.check_without_login(&head).map(|()| file).into_response());
+        }
+        let challenge = Challenge::of(&head);
         let probe = self.guard.probe(&head, peer);
         let checked = if let Some(checked) = self.guard.try_check(&head, peer, probe) {
             checked
@@ -211,36 +226,69 @@ impl Server {
             self.guard.check(&head, peer, probe)
         };
         let is_stranger = probe.is_some() || self.guard.is_stranger(&head, &checked);
-        let mut response = match checked {
+        let response = challenge.apply(match checked {
             Ok(caller) => {
-                // Health checks need no permissions.
-                let is_limited = !health::is_asked(head.uri.path());
-                head.extensions.insert(Client::opened_for(&self.client, peer, caller, is_limited));
-                let path = head.uri.path();
-                if path == commands::PATH
-                    || path == plan::PATH
-                    || path == doctor::PATH
-                    || path.starts_with(versioned::PREFIX)
-                {
-                    head.extensions.insert(Arc::clone(peer));
-                } else if path.starts_with(relay::PREFIX) {
-                    head.extensions.insert(Arc::clone(peer));
-                    head.extensions.insert(self.router.clone());
-                }
+                self.prepare(peer, &mut head, caller);
                 if let Some(probe) = probe {
                     head.extensions.insert(probe);
                 }
-                let answer = self.router.clone().oneshot(Request::from_parts(head, body)).await;
-                answer.unwrap_or_else(|never| match never {})
+                self.route(Request::from_parts(head, body)).await
             }
             Err(problem) => problem.into_response(),
-        };
-        if is_stranger {
-            // Otherwise unauthenticated clients could hold all of the node's connections.
-            response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
-        }
-        response
+        });
+        if is_stranger { closing(response) } else { response }
     }
+
+    /// Answers a request that claims to belong to a dashboard session.
+    async fn in_session(
+        &self,
+        peer: &Arc<Peer>,
+        (mut head, body): (Parts, Body),
+        proof: &Proof,
+    ) -> Response {
+        let mut response = match self.check_session(peer, &mut head, proof).await {
+            Ok(caller) => {
+                let client = self.prepare(peer, &mut head, caller);
+                let routing = self.route(Request::from_parts(head, body));
+                first(routing, session::interrupt(&client, peer)).await
+            }
+            Err(problem) => closing(problem.into_response()),
+        };
+        // A session, unlike a password, does not stop a proxy from caching the response.
+        let no_store = HeaderValue::from_static("no-store");
+        response.headers_mut().insert(header::CACHE_CONTROL, no_store);
+        Challenge::Session.apply(response)
+    }
+
+    /// Adds the extensions that the request's handler needs, and returns the handler's client.
+    fn prepare(&self, peer: &Arc<Peer>, head: &mut Parts, caller: Caller) -> Arc<Client> {
+        let path = head.uri.path();
+        // Health checks need no permissions.
+        let is_limited = !health::is_asked(path);
+        let end_ms = head.extensions.get::<Session>().map(|session| session.end_ms);
+        let client = Client::opened_for(&self.client, peer, caller, end_ms, is_limited);
+        head.extensions.insert(client.clone());
+        if [commands::PATH, plan::PATH, doctor::PATH, backup::TICKET_PATH].contains(&path)
+            || path.starts_with(versioned::PREFIX)
+        {
+            head.extensions.insert(Arc::clone(peer));
+        } else if path.starts_with(relay::PREFIX) {
+            head.extensions.insert(Arc::clone(peer));
+            head.extensions.insert(self.router.clone());
+        }
+        client.0
+    }
+
+    async fn route(&self, request: Request<Body>) -> Response {
+        self.router.clone().oneshot(request).await.unwrap_or_else(|never| match never {})
+    }
+}
+
+/// Closes the connection after `response`. Otherwise unauthenticated clients could hold all of the
+/// node's connections.
+fn closing(mut response: Response) -> Response {
+    response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
+    response
 }
 
 /// Adds the browser security headers. A page keeps its own content security policy.
@@ -267,6 +315,7 @@ fn routes() -> Router<Arc<Client>> {
     Router::new()
         .merge(index::routes())
         .merge(dashboard::routes())
+        .merge(session::routes())
         .merge(v1::routes())
         .merge(commands::routes())
         .merge(keys::routes())

@@ -19,5 +19,6 @@ mod pipe;
 mod query;
 mod raftkv;
 mod rights;
+mod session;
 mod wire;
 mod world;

@@ -126,6 +126,31 @@ import { percentEncoded } from "./bytes.js";
 const PATIENCE_MS = 15_000;
 const SILENCE = "The node is not responding.";
 
+/** A proxy may serve several clusters under one origin. */
+const TOKEN_KEY = `session ${globalThis.location?.pathname}`;
+/**
+ * The part of the session that only this origin can read. The other part is a cookie, which every
+ * port of the host receives. It is read once, so that a page never acts as a user whom it does not
+ * show. Tests also import this module outside a browser.
+ */
+const initialToken = globalThis.location ? localStorage.getItem(TOKEN_KEY) : null;
+let token = initialToken;
+
+/** @param {string | null} value The token for this tab, and for tabs that load later. */
+export function storeToken(value) {
+  token = value;
+  if (value === null) localStorage.removeItem(TOKEN_KEY);
+  else localStorage.setItem(TOKEN_KEY, value);
+}
+
+/** Discards a rejected token, unless a login has replaced it. Returns whether there was one. */
+export function discardToken() {
+  if (token === null || token !== initialToken) return false;
+  if (localStorage.getItem(TOKEN_KEY) === token) localStorage.removeItem(TOKEN_KEY);
+  token = null;
+  return true;
+}
+
 /** An error of the API, or the lack of an answer. */
 export class Problem extends Error {
   /**
@@ -153,7 +178,7 @@ export const isProblem = (error, ...kinds) =>
 export const reasonOf = (error) => error.message.replace(/^Nothing was changed[:.] |^NOPERM /, "");
 
 /**
- * Whether a retry would only fill the audit log, or make the browser ask for the password.
+ * Whether a retry would only fill the audit log.
  *
  * @param {unknown} error
  */
@@ -162,15 +187,64 @@ export const isDenied = (error) => isProblem(error, "forbidden", "unauthorized")
 /**
  * @param {string} path
  * @param {RequestInit} options
+ */
+function fetchInSession(path, options) {
+  // A URL with a password in it is the base of relative ones, and `fetch` refuses those.
+  const url = new URL(path, location.origin + location.pathname);
+  // Even without a token, the header stops the browser from prompting for a password.
+  const headers = { "quorate-session": token ?? "none" };
+  return fetch(url, { cache: "no-store", headers, ...options });
+}
+
+/** @typedef {{type: string, id: string, data: string}} ServerEvent */
+
+/**
+ * Reads server-sent events until the stream ends. `EventSource` cannot send the session's header.
+ *
+ * @param {string} path
+ * @param {(event: ServerEvent) => void} onEvent
+ * @param {(isRefused: boolean) => void} onEnd It is not called after the stream was closed.
+ * @returns {() => void} Closes the stream.
+ */
+export function listen(path, onEvent, onEnd) {
+  const controller = new AbortController();
+  const { signal } = controller;
+  const read = async () => {
+    const response = await fetchInSession(path, { signal }).catch(() => null);
+    if (!response?.ok || !response.body) return response !== null;
+    const reader = response.body.pipeThrough(new TextDecoderStream()).getReader();
+    let rest = "";
+    for (;;) {
+      const chunk = await reader.read().catch(() => null);
+      if (!chunk || chunk.done) return false;
+      rest += chunk.value;
+      // A large event arrives in many chunks, and must not be searched again for each.
+      if (!chunk.value.includes("\n")) continue;
+      const blocks = rest.split("\n\n");
+      rest = blocks.pop() ?? "";
+      for (const block of blocks) {
+        const lines = block.split("\n");
+        const [type, id, data] = ["event: ", "id: ", "data: "].map(
+          (name) => lines.find((it) => it.startsWith(name))?.slice(name.length) ?? "",
+        );
+        if (type && !signal.aborted) onEvent({ type, id, data });
+      }
+    }
+  };
+  read().then((isRefused) => signal.aborted || onEnd(isRefused));
+  return () => controller.abort();
+}
+
+/**
+ * @param {string} path
+ * @param {RequestInit} options
  * @param {string} silence What it means if no answer comes.
  */
 async function request(path, options, silence) {
-  // A URL with a password in it is the base of relative ones, and `fetch` refuses those.
-  const url = new URL(path, location.origin + location.pathname);
   let response;
   let body;
   try {
-    response = await fetch(url, { cache: "no-store", ...options });
+    response = await fetchInSession(path, options);
     body = await response.text();
   } catch {
     throw new Problem("unreachable", silence);
@@ -179,7 +253,12 @@ async function request(path, options, silence) {
   if (response.ok) return type.includes("json") ? JSON.parse(body) : null;
   if (type.startsWith("application/problem+json")) {
     const problem = JSON.parse(body);
-    throw new Problem(problem.type.split("#")[1], problem.detail);
+    // Except after a failed login, the node's advice is meant for scripts.
+    const isLoggedOut = response.status === 401 && path !== "session";
+    const detail = isLoggedOut
+      ? "Your session has ended, or your permissions have changed."
+      : problem.detail;
+    throw new Problem(problem.type.split("#")[1], detail);
   }
   if (response.status === 414 || response.status === 431) {
     throw new Problem("key-too-long", "This key is too long for a URL. Use the console instead.");

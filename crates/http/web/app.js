@@ -1,9 +1,8 @@
 // Starts the dashboard, polls the node's status, and renders the navigation and the alarm banner
 // around the current view.
 
-import { get, isProblem, run } from "./api.js";
+import { get, isProblem } from "./api.js";
 import { Backups } from "./backups.js";
-import { shown } from "./bytes.js";
 import { Clients } from "./clients.js";
 import { Cluster } from "./cluster.js";
 import { Console } from "./console.js";
@@ -19,6 +18,7 @@ import { here, link, onMember } from "./place.js";
 import { Plots } from "./plots.js";
 import { Poll } from "./poll.js";
 import { Queues } from "./queues.js";
+import { Gate } from "./session.js";
 import { Settings } from "./settings.js";
 import { SlowLog } from "./slowlog.js";
 import { Users } from "./users.js";
@@ -27,6 +27,7 @@ import { html, render } from "./view.js";
 
 /** @import {NodeStatus} from "./api.js" */
 /** @import {Polled} from "./poll.js" */
+/** @import {View} from "./view.js" */
 
 /** @typedef {{place: import("./place.js").Place, node: NodeStatus | null}} ViewProps */
 
@@ -66,12 +67,6 @@ async function loadStatus() {
     maySeeStatus = false;
     return null;
   }
-}
-
-/** @returns {Promise<{version: string, user: string | null}>} */
-async function loadAbout() {
-  const [{ version }, [user]] = await Promise.all([get("./"), run([["ACL", "WHOAMI"]])]);
-  return { version, user: user.error ? null : shown(user) };
 }
 
 function toggleTheme() {
@@ -130,17 +125,14 @@ function troubleOf({ id, stopped, trouble, read_only, alarms, waits_for, shards 
   );
 }
 
-/** @param {{status: Polled<NodeStatus | null>}} props */
-function Frame({ status }) {
+/** @param {{status: Polled<NodeStatus | null>, account: View, version: string}} props */
+function Frame({ status, account, version }) {
   const place = here();
   const node = status.value;
   const isGone = isProblem(status.error, "unreachable");
   const [current, title, CurrentView] = VIEWS.find(([name]) => name === place.view) ?? VIEWS[0];
   document.title = [title, node?.id, "Quorate"].filter(Boolean).join(" · ");
   const skip = () => document.querySelector("main")?.focus();
-  const about = (/** @type {Polled<Awaited<ReturnType<typeof loadAbout>>>} */ { value }) =>
-    value &&
-    html`<p class="muted">${value.user && `User ${value.user}`}<br /><span title=${value.version}>Version ${value.version.split("+")[0]}</span></p>`;
   return html`
     <button type="button" class="skip" onClick=${skip}>Skip to content</button>
     <aside class="sidebar">
@@ -153,6 +145,7 @@ function Frame({ status }) {
           </a>`,
         )}
       </nav>
+      ${account}
       <footer>
         <div>
           <p class="this-node">
@@ -160,7 +153,7 @@ function Frame({ status }) {
             <b>${node?.id ?? location.host}</b>
             <span class="muted">${isGone ? "unreachable" : node?.role}</span>
           </p>
-          <${Poll} load=${loadAbout}>${about}<//>
+          <p class="muted" title=${version}>Version ${version.split("+")[0]}</p>
           <p><a href="docs/HTTP.md" target="_blank">HTTP reference</a></p>
           ${
             !isSecureContext &&
@@ -179,11 +172,19 @@ function Frame({ status }) {
     </main>`;
 }
 
-function show() {
+/**
+ * @param {View} account
+ * @param {import("./session.js").Session} session
+ */
+function dashboard(account, { version }) {
   const frame = (/** @type {Polled<NodeStatus | null>} */ status) =>
-    html`<${Frame} status=${status} />`;
+    html`<${Frame} status=${status} account=${account} version=${version} />`;
+  return html`<${Poll} load=${loadStatus} every=${1000}>${frame}<//>`;
+}
+
+function show() {
   const root = /** @type {HTMLElement} */ (document.getElementById("app"));
-  render(html`<${Poll} load=${loadStatus} every=${1000}>${frame}<//>`, root);
+  render(html`<${Gate}>${dashboard}<//>`, root);
 }
 
 addEventListener("hashchange", show);

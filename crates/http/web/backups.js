@@ -1,9 +1,10 @@
 // The Backups view shows the schedule, the last backup and the point-in-time recovery range, and
 // offers a backup for download.
 
-import { get } from "./api.js";
+import { get, send } from "./api.js";
+import { tell } from "./dialog.js";
 import { count, duration, NONE, size, time } from "./format.js";
-import { Card, Empty, Heading, loaded } from "./parts.js";
+import { Card, Empty, Failure, Heading, loaded } from "./parts.js";
 import { Poll } from "./poll.js";
 import { html } from "./view.js";
 
@@ -70,15 +71,29 @@ const status = ({ id, backup }) =>
         <${Empty}>${id} has no backup schedule. To configure one, start the nodes with <code>--backup-to</code> and <code>--backup-every</code>.<//>
       <//>`;
 
+/**
+ * Downloads through a link, because a backup may not fit into the browser's memory. The page cannot
+ * add a header to a link or see its response, so it first requests a ticket, which may be refused.
+ */
+async function download() {
+  try {
+    const { ticket } = await send("POST", "v1/backup/ticket");
+    const href = ticket ? `v1/backup?ticket=${ticket}` : "v1/backup";
+    const name = `quorate-${new Date().toLocaleDateString("sv")}.qbk`;
+    Object.assign(document.createElement("a"), { href, download: name }).click();
+  } catch (error) {
+    tell("The backup was not downloaded", html`<${Failure} error=${error} />`);
+  }
+}
+
 export function Backups() {
   const show = (/** @type {import("./poll.js").Polled<NodeStatus>} */ it) => loaded(it, status);
-  // A link, because the browser then writes to the disk, and a backup may not fit into its memory.
   return html`
     <${Heading} title="Backups" />
     <${Poll} load=${() => get("v1/node")} every=${2000}>${show}<//>
-    <${Card} title="On-demand backup">
+    <${Card} title="On-demand backup" tools=${html`<button type="button" onClick=${download}>Download a backup</button>`}>
       <p class="body">
-        <a href="v1/backup" download="quorate-${new Date().toLocaleDateString("sv")}.qbk">Download a backup</a> of all keys and users. This requires the ACL permissions <code>+sync %R~*</code>.${" "}
+        A backup contains all keys and users, so it requires the ACL permissions <code>+sync %R~*</code>.${" "}
         Check the integrity of the downloaded file with <code>quorate backup verify</code>.
       </p>
     <//>`;

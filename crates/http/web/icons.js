@@ -21,6 +21,8 @@ const PATHS = {
   settings: "M2 4.5h7M12 4.5h2M2 11.5h2M7 11.5h7M9 3h3v3H9zM4 10h3v3H4z",
   backups: "M1.5 2.5h13v3h-13zM2.5 5.5v8h11v-8M6.5 8.5h3",
   theme: "M14 8A6 6 0 1 1 2 8a6 6 0 0 1 12 0M8 2v12M8 5h4.5M8 8h6M8 11h4.5",
+  switch: "M2.5 5h11M10.5 2l3 3-3 3M13.5 11h-11M5.5 8l-3 3 3 3",
+  logout: "M6.5 2.5h-4v11h4M6.5 8H14M11 5l3 3-3 3",
   refresh: "M13.5 8A5.5 5.5 0 1 1 11.7 3.9M13 1.5v3.3H9.7",
   add: "M8 3v10M3 8h10",
   edit: "M2.5 13.5l.7-3L11 2.7 13.3 5l-7.8 7.8zM9.5 4.2l2.3 2.3",

@@ -40,6 +40,11 @@ pub fn is_valid_host(text: &str) -> bool {
     Authority::parse(text).is_some()
 }
 
+/// Returns the port in the request's `Host` header.
+pub(crate) fn port_of(head: &Parts) -> Option<u16> {
+    of(head).ok()??.port
+}
+
 /// The host and port that a request is meant for; `None` when it gives none, which HTTP/1.0 allows.
 ///
 /// # Errors

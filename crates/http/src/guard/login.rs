@@ -82,18 +82,28 @@ impl Login {
         let given = headers.get(header::AUTHORIZATION).map_or(Credentials::Nothing, given);
         let users = self.users();
         let names = &peer.certified_names;
-        let (record, user) = match (&given, users.certified(names)) {
-            (Credentials::Basic { user, .. }, _) => {
-                (Record::new(Category::Login, "password"), users.existing_name(user))
-            }
-            (Credentials::Bearer(_), _) => (Record::new(Category::Login, "bearer"), None),
+        let record = match (&given, users.certified(names)) {
+            (Credentials::Basic { user, .. }, _) => return self.note_wrong_password(user, peer),
+            (Credentials::Bearer(_), _) => Record::new(Category::Login, "bearer"),
             (Credentials::Nothing, Err(why)) if !names.is_empty() => {
-                (Record::of_certificate(names, why), None)
+                Record::of_certificate(names, why)
             }
             // Many clients send credentials only after a challenge, so this is not audited.
             (Credentials::Nothing, _) => return,
         };
-        self.audit.note(Outcome::Failed, || record.by(peer.actor(user)));
+        self.audit.note(Outcome::Failed, || record.by(peer.actor(None)));
+    }
+
+    /// Records a failed login. An unknown name is omitted, because it may be a mistyped password.
+    pub(super) fn note_wrong_password(&self, user: &[u8], peer: &Peer) {
+        let actor = || peer.actor(self.users().existing_name(user));
+        self.audit.note(Outcome::Failed, || Record::new(Category::Login, "password").by(actor()));
+    }
+
+    /// Records a request with an invalid session.
+    pub(super) fn note_wrong_token(&self, peer: &Peer) {
+        let record = || Record::new(Category::Login, "token").by(peer.actor(None));
+        self.audit.note(Outcome::Failed, record);
     }
 }
 

@@ -32,6 +32,7 @@ use crate::charged;
 use crate::client::{Client, RequestClient};
 use crate::error::{Problem, ProblemKind};
 use crate::peer::Peer;
+use crate::session::{self, Session};
 use crate::{body, connection, path};
 
 /// The path prefix of forwarded requests.
@@ -95,6 +96,7 @@ impl Server {
         match reading.await {
             Ok(mut peer) => {
                 peer.local_addr = stream.local_addr();
+                peer.is_forwarded = true;
                 connection::serve_for(self, peer, stream).await;
             }
             Err(error) => tracing::debug!(%error, "a member has passed on no request"),
@@ -139,6 +141,9 @@ pub(crate) fn encoded(head: &Parts, body: &[u8]) -> Result<Vec<u8>, Problem> {
         if let Some(value) = head.headers.get(name) {
             bytes.extend([name.as_bytes(), b": ", value.as_bytes(), b"\r\n"].concat());
         }
+    }
+    if let Some(Session { forwarded, .. }) = head.extensions.get() {
+        bytes.extend(format!("{}: {forwarded}\r\n", session::HEADER).bytes());
     }
     bytes.extend_from_slice(b"\r\n");
     bytes.extend_from_slice(body);

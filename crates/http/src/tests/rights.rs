@@ -17,7 +17,7 @@ fn world(rules: &str) -> Fixture {
     world_of(&[("ann", &format!("on >pw {rules}")), ("default", "off")])
 }
 
-fn users(rules: &[(&'static str, &str)]) -> Arc<Users> {
+pub(super) fn users(rules: &[(&'static str, &str)]) -> Arc<Users> {
     let mut users = Users::default();
     for (name, rules) in rules.iter().copied() {
         let mut user = User::default();
@@ -88,7 +88,8 @@ fn a_user_without_permissions_is_denied_every_route_and_changes_nothing() {
     let mut seen = 0;
     for (path, methods) in document["paths"].as_object().unwrap() {
         for method in ["get", "put", "post", "delete"] {
-            if methods.get(method).is_none() || FREE.contains(&path.as_str()) {
+            if methods.get(method).is_none() || FREE.contains(&path.as_str()) || path == "/session"
+            {
                 continue;
             }
             let real =

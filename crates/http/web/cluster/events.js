@@ -1,5 +1,6 @@
 // Streams and lists the cluster events that this node has observed, such as leader changes.
 
+import { listen } from "../api.js";
 import { time } from "../format.js";
 import { Card, Empty } from "../parts.js";
 import { Component, html } from "../view.js";
@@ -53,8 +54,8 @@ function kept(events) {
 export class Events extends Component {
   /** @type {EventsState} */
   state = { events: [] };
-  /** @type {EventSource | null} */
-  source = null;
+  /** @type {(() => void) | null} */
+  close = null;
   timer = 0;
 
   componentDidMount() {
@@ -69,26 +70,24 @@ export class Events extends Component {
 
   disconnect() {
     clearTimeout(this.timer);
-    this.source?.close();
+    this.close?.();
   }
 
   /** A browser has only six connections to a host, so a hidden tab must not keep one. */
   connect = () => {
     this.disconnect();
     if (document.hidden) return;
-    const source = new EventSource(`v1/events?after=${this.state.events[0]?.id ?? BEGINNING}`);
-    this.source = source;
-    for (const kind of Object.keys(TONES)) {
-      source.addEventListener(kind, ({ data, lastEventId }) => {
-        const event = { ...JSON.parse(data), id: lastEventId, kind };
+    this.close = listen(
+      `v1/events?after=${this.state.events[0]?.id ?? BEGINNING}`,
+      ({ type, id, data }) => {
+        if (!Object.hasOwn(TONES, type)) return;
+        const event = { ...JSON.parse(data), id, kind: type };
         this.setState(({ events }) => ({ events: kept([event, ...events]) }));
-      });
-    }
-    // The browser would repeat the old `after`, and give up while a node loads its data.
-    source.onerror = () => {
-      this.disconnect();
-      this.timer = window.setTimeout(this.connect, RETRY_MS);
-    };
+      },
+      () => {
+        this.timer = window.setTimeout(this.connect, RETRY_MS);
+      },
+    );
   };
 
   render() {

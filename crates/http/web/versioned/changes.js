@@ -1,6 +1,6 @@
 // Watches the versioned keys under a prefix and lists their changes as they happen.
 
-import { get, isDenied, isProblem, Problem } from "../api.js";
+import { get, isDenied, isProblem, listen, Problem } from "../api.js";
 import { percentEncoded, shown } from "../bytes.js";
 import { counted, time } from "../format.js";
 import { Card, Empty, Failure, table } from "../parts.js";
@@ -53,8 +53,8 @@ const CHANGE_COLUMNS = [
 export class Changes extends Component {
   /** @type {State} */
   state = { page: null, changes: [], error: null, isLive: false };
-  /** @type {EventSource | null} */
-  source = null;
+  /** @type {(() => void) | null} Ends the watch. */
+  close = null;
   /** @type {string | null} All changes up to this revision are shown. */
   seen = null;
   /** Counts the reads, so that a late answer does not replace a newer one. */
@@ -80,8 +80,8 @@ export class Changes extends Component {
     this.attempt++;
     this.isReading = false;
     clearTimeout(this.timer);
-    this.source?.close();
-    this.source = null;
+    this.close?.();
+    this.close = null;
     this.setState({ isLive: false });
   }
 
@@ -111,7 +111,7 @@ export class Changes extends Component {
       const page = await get("v1/versioned/keys", { prefix, limit: 1, keys_only: "true" });
       if (attempt !== this.attempt) return;
       this.setState({ page, error: null });
-      if (!this.source) this.watch(this.seen ?? page.revision);
+      if (!this.close) this.watch(this.seen ?? page.revision);
       this.timer = window.setTimeout(() => {
         this.isReading = false;
         if (this.isOld) this.read();
@@ -124,16 +124,14 @@ export class Changes extends Component {
   /** @param {string} after */
   watch(after) {
     const query = `prefix=${percentEncoded(this.props.prefix)}&from=${BigInt(after) + 1n}`;
-    const source = new EventSource(`v1/versioned/watch?${query}`);
-    this.source = source;
-    source.addEventListener("progress", ({ lastEventId }) => {
-      this.seen = lastEventId;
+    const onEvent = (/** @type {import("../api.js").ServerEvent} */ { type, id, data }) => {
+      if (type === "change") this.note(JSON.parse(data));
+      if (type !== "progress") return;
+      this.seen = id;
       this.setState({ isLive: true });
-    });
-    source.addEventListener("change", ({ data }) => this.note(JSON.parse(data)));
-    source.onerror = () => {
+    };
+    this.close = listen(`v1/versioned/watch?${query}`, onEvent, (isRefused) => {
       // The node has refused it, perhaps as compacted. The next one begins at the present.
-      const isRefused = source.readyState === EventSource.CLOSED;
       if (isRefused) [this.seen, this.hasOtherKeys] = [null, true];
       this.retry(
         new Problem(
@@ -141,7 +139,7 @@ export class Changes extends Component {
           "Watching for changes failed. Retrying…",
         ),
       );
-    };
+    });
   }
 
   /** @param {{revision: string, events: KeyEvent[]}} data */
