@@ -1,19 +1,22 @@
-// Generates the quick start's animation. Run it with `tests/browser/run picture.js`.
+// Generates the README's screenshot and the quick start's animation. Run it with
+// `tests/browser/run picture.js`. The screenshot requires pngquant.
 //
-// The script kills the leader of a running demo and records the drill page as an animated SVG,
-// which is much smaller than a video.
+// For the animation, the script kills the leader of a running demo and records the drill page as an
+// animated SVG, which is much smaller than a video.
 
 import assert from "node:assert/strict";
-import { spawn } from "node:child_process";
+import { execFileSync, spawn } from "node:child_process";
 import { once } from "node:events";
 import { mkdtemp, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
 import { setTimeout as pause } from "node:timers/promises";
-import { open, until } from "./browser.js";
+import { closePages, open, until } from "./browser.js";
+import { card, sees } from "./page.js";
 
 const PICTURE = join(import.meta.dirname, "../../docs/pictures/drill.svg");
+const SCREENSHOT = join(import.meta.dirname, "../../docs/pictures/dashboard.png");
 const CARDS = ".card.cluster, .card.writes, .card.events";
 
 /**
@@ -174,20 +177,46 @@ function animate(frames) {
   });
 }
 
-test("the quick start's picture", async (t) => {
+/**
+ * Runs the demo for the rest of `t`, and returns the drill's URL.
+ *
+ * @param {import("node:test").TestContext} t
+ */
+async function startDemo(t) {
   const dir = await mkdtemp(join(tmpdir(), "quorate-picture-"));
   const demo = spawn(process.env.QUORATE_TEST_BINARY ?? "quorate", ["demo", "--dir", dir]);
   const ended = once(demo, "exit");
   t.after(async () => {
+    await closePages();
     demo.kill("SIGINT");
     await ended;
     await rm(dir, { recursive: true });
   });
   let said = "";
   for (const stream of [demo.stdout, demo.stderr]) stream.on("data", (text) => (said += text));
-  const url = await until("the demo runs", async () => said.match(/http:\S+:7399\//)?.[0]);
+  return String(await until("the demo runs", async () => said.match(/http:\S+:7399\//)?.[0]));
+}
+
+test("the README's picture", async (t) => {
+  await startDemo(t);
+  const page = await open(t, "http://127.0.0.1:7401/", { viewport: { width: 1400, height: 836 } });
+  await sees(page, "3 of 3 voters reachable");
+  // The request rate needs a few samples.
+  for (let round = 0; round < 12; round++) {
+    const commands = Array.from({ length: 100 }, (_, at) => ["SET", `user:${round}:${at}`, "ann"]);
+    await page.request.post(`${page.url()}v1/commands`, { data: { commands } });
+    await pause(500);
+  }
+  await sees(card(page, "Doctor"), "n3 answers");
+  // A palette keeps the file below the repository's size limit.
+  const input = await page.screenshot();
+  await writeFile(SCREENSHOT, execFileSync("pngquant", ["--nofs", "--strip", "-"], { input }));
+});
+
+test("the quick start's picture", async (t) => {
+  const url = await startDemo(t);
   const viewport = { width: 1110, height: 540 };
-  const page = await open(t, String(url), { viewport, bypassCSP: true, failures: /ERR_/ });
+  const page = await open(t, url, { viewport, bypassCSP: true, failures: /ERR_/ });
   // Each step of a transition would be a shape of its own, and the picture moves messages itself.
   await page.addStyleTag({
     content: "* { transition: none !important; animation: none !important }",
