@@ -206,9 +206,10 @@ test("a session reaches every member from behind a proxy with TLS and a path pre
     ["ACL", "SETUSER", "ann", "on", ">ann", "~*", "&*", "+@all"],
     ["ACL", "SETUSER", "default", "off"],
   );
+  let turn = 0;
   const proxy = createServer({ key: readFileSync(key), cert: readFileSync(cert) }, (from, to) => {
     const { method, headers } = from;
-    const url = nodes[0].url + from.url?.slice("/kv/".length);
+    const url = nodes[turn++ % nodes.length].url + from.url?.slice("/kv/".length);
     const forwarded = request(url, { method, headers }, (response) =>
       response.pipe(to.writeHead(Number(response.statusCode), response.headers)),
     );

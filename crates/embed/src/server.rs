@@ -640,6 +640,10 @@ fn http_options(env: &Env, node: &Config, audit: &Audit) -> quorate_http::Option
         txn_limits: quorate_api::versioned::TxnLimits::new(node.txn_ops_max),
         env: Some(env.clone()),
         buffers: node.buffers.clone(),
+        session_keys: match node.secret.is_empty() {
+            true => Vec::new(),
+            false => node.secret.keys_for("quorate session 1"),
+        },
         ..quorate_http::Options::new(node.version)
     }
 }

@@ -34,7 +34,7 @@ async function logIn(form) {
   });
   if (!session?.logged_in) {
     throw new Error(
-      "The password is correct, but the session was not accepted. Allow cookies for this site. Behind a load balancer, enable sticky sessions.",
+      "The password is correct, but the session was not accepted. Allow cookies for this site. Behind a load balancer, configure a cluster secret or sticky sessions.",
     );
   }
   restart();
@@ -84,7 +84,7 @@ class Login extends Component {
           ${
             hasEnded &&
             !error &&
-            html`<p class="notice warn" role="alert">Your session has ended. This happens when a session expires, a user is disabled, a password changes, or the node restarts.</p>`
+            html`<p class="notice warn" role="alert">Your session has ended. This happens when a session expires, a user is disabled, a password changes, or a node without a cluster secret restarts.</p>`
           }
           <${Field} label="User" name="user" placeholder="default" autocomplete="username" autocapitalize="off" />
           <${Field} label="Password" name="password" type="password" autocomplete="current-password" />
