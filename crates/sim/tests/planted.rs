@@ -199,12 +199,9 @@ const fn place(bug: PlantedBug) -> BugSearch {
             BugSearch { profile: Some("power"), seeds: 60, ..everywhere }
         }
         // The leader must hold a draft or run a trial, which registers and counters never cause.
-        PlantedBug::DeposedLeaderForwardsFirst => BugSearch {
-            families: None,
-            seeds: 200,
-            properties: &["honest", "once", "order"],
-            ..everywhere
-        },
+        PlantedBug::DeposedLeaderForwardsFirst => {
+            BugSearch { families: None, properties: &["honest", "once", "order"], ..everywhere }
+        }
         PlantedBug::DoubtIgnored => BugSearch { profile: Some("doubt"), ..everywhere },
         PlantedBug::TimestampsAhead => {
             BugSearch { profile: Some("power"), properties: &["lifetime"], ..everywhere }

@@ -96,7 +96,7 @@ impl RoutedSession {
             self.register();
             let blocking = self.blocking.take().map(|saved| *saved);
             self.with(|client, routes| {
-                client.adopt(routes, root, blocking, self.has_changed_shared)
+                client.adopt(routes, root, blocking, self.has_changed_shared);
             });
         }
     }

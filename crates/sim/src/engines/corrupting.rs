@@ -90,6 +90,10 @@ struct CorruptingReader<T> {
 }
 
 impl<T> CorruptingReader<T> {
+    fn wrap<U>(&self, inner: U) -> CorruptingReader<U> {
+        CorruptingReader { inner, number: self.number, victim: self.victim.clone() }
+    }
+
     /// The wrong value that is read instead of `value`.
     fn corrupted(&self, key: &[u8], value: &FoundValue<'_>) -> Option<Bytes> {
         let is_corrupted = self.victim.0.load(Ordering::Relaxed) == self.number
@@ -161,11 +165,27 @@ impl Engine for CorruptingReader<Box<dyn Engine>> {
     }
 
     fn view(&self) -> Box<dyn View> {
-        Box::new(CorruptingReader {
-            inner: self.inner.view(),
-            number: self.number,
-            victim: self.victim.clone(),
-        })
+        Box::new(self.wrap(self.inner.view()))
+    }
+
+    fn view_within_batch(&self) -> Option<Box<dyn View>> {
+        Some(Box::new(self.wrap(self.inner.view_within_batch()?)))
+    }
+
+    fn read_only_copy(&self) -> Option<Box<dyn Engine>> {
+        Some(Box::new(self.wrap(self.inner.read_only_copy()?)))
+    }
+
+    fn set_savepoint(&mut self) -> bool {
+        self.inner.set_savepoint()
+    }
+
+    fn release_savepoint(&mut self) {
+        self.inner.release_savepoint();
+    }
+
+    fn roll_back(&mut self) {
+        self.inner.roll_back();
     }
 
     fn reset(&mut self) {

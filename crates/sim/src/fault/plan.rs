@@ -192,14 +192,7 @@ impl PlanBuilder<'_> {
             | FaultKind::FlipBit
             | FaultKind::StrayWrite
             | FaultKind::LoseFile => self.disk(at, over, host, kind),
-            FaultKind::ExhaustFiles => {
-                self.add(at, FaultAction::ExhaustFiles(host));
-                self.add(over, FaultAction::FreeFiles(host));
-            }
-            FaultKind::FillBuffers => {
-                self.add(at, FaultAction::FillBuffers(host));
-                self.add(over, FaultAction::FreeBuffers(host));
-            }
+            FaultKind::ExhaustFiles | FaultKind::FillBuffers => self.exhaust(at, over, host, kind),
             FaultKind::CorruptMemory => self.corrupt_memory(at, over),
             FaultKind::LoseSector => self.lose_sector(at, over),
             FaultKind::CutAtHandOver
@@ -346,6 +339,17 @@ impl PlanBuilder<'_> {
             self.add(at, FaultAction::CutGroup(group, links.clone()));
             self.add(over, FaultAction::HealGroup(group, links));
         }
+    }
+
+    fn exhaust(&mut self, at: SimTime, over: SimTime, host: HostId, kind: FaultKind) {
+        let (begin, end) = match kind {
+            FaultKind::ExhaustFiles => {
+                (FaultAction::ExhaustFiles(host), FaultAction::FreeFiles(host))
+            }
+            _ => (FaultAction::FillBuffers(host), FaultAction::FreeBuffers(host)),
+        };
+        self.add(at, begin);
+        self.add(over, end);
     }
 
     fn corrupt_memory(&mut self, at: SimTime, over: SimTime) {
@@ -630,6 +634,7 @@ const DRIFT_BEYOND: u64 = 400_000;
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::client::swarm::Families;
 
     #[test]
     fn plan_is_deterministic_and_ends_on_time() {
@@ -667,7 +672,7 @@ mod tests {
         let host_set =
             HostSet { shards: 2, growth: GrowthMode::Drawn, ..HostSet::new(5, 2, 4, false) };
         let drawn = |seed| {
-            let profile = Profile::all().with_shards().with_growth().with_swarm();
+            let profile = Profile::all().with_shards().with_growth().with_swarm(&Families::all());
             let plan = Plan::draw(&mut Random::new(seed, "plan"), &profile, &host_set);
             plan.faults.into_iter().map(|fault| fault.kind)
         };

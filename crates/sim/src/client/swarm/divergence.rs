@@ -6,8 +6,7 @@ use crate::engines::CORRUPTED_KEY;
 use crate::ledger::Request;
 
 pub(super) async fn step(session: &mut Session) -> Option<()> {
-    session.post(Request::new(&["INCR", CORRUPTED_KEY]));
-    Some(())
+    session.ask_tokens(Request::new(&["INCR", CORRUPTED_KEY])).await.map(drop)
 }
 
 /// Reads the counter through each of `sessions`. Returns `None` unless all values are equal.

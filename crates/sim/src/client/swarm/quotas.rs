@@ -17,7 +17,7 @@ pub(super) async fn step(session: &mut Session) -> Option<()> {
     let tag = format!("{PREFIX}{{q}}");
     let (log, token) = (session.log(&tag), session.token());
     let (key, bytes) = (format!("{tag}{}", session.below(8)), session.below(BYTES / 2).to_string());
-    session.post(if session.one_in(2) {
+    let request = if session.one_in(2) {
         let token_text = token.to_string();
         Request::new(&["EVAL", SCRIPT, "2", &log.name, &key, &token_text, &bytes, TTL_MS])
             .with(&log, Effect::Put(token))
@@ -27,6 +27,6 @@ pub(super) async fn step(session: &mut Session) -> Option<()> {
             Request::new(&["SETRANGE", &key, &bytes, "v"]),
             Request::new(&["PEXPIRE", &key, TTL_MS]),
         ])
-    });
-    Some(())
+    };
+    session.ask_tokens(request).await.map(drop)
 }

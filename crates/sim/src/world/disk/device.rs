@@ -20,6 +20,7 @@ const SECTOR: u64 = 512;
 /// The number of sectors in one page of a file.
 const SECTORS_OF_PAGE: u64 = 8;
 
+#[expect(clippy::struct_excessive_bools, reason = "they are independent faults")]
 pub(crate) struct Device {
     pub(crate) random: Random,
     pub(crate) names: DirectoryState,
