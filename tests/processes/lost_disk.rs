@@ -181,7 +181,16 @@ fn without_a_majority_no_member_is_replaced_and_reachable_members_are_reported()
 fn a_first_node_that_has_lost_its_disk_and_bootstraps_again_rejects_clients() {
     let secret = tempfile::NamedTempFile::new().unwrap();
     fs::write(&secret, "a secret of sufficient length").unwrap();
-    let mut cluster = Cluster::empty(&["--cluster-secret-file", secret.path().to_str().unwrap()]);
+    bootstrap_again(&["--cluster-secret-file", secret.path().to_str().unwrap()]);
+}
+
+#[test]
+fn a_first_node_that_bootstraps_again_rejects_clients_on_loopback_even_without_a_secret() {
+    bootstrap_again(&[]);
+}
+
+fn bootstrap_again(flags: &[&str]) {
+    let mut cluster = Cluster::empty(flags);
     let first_node = cluster.plan(&["--bootstrap"]);
     cluster.restart(first_node);
     let addr = cluster.addr(first_node).to_owned();

@@ -16,14 +16,15 @@
 //!
 //! If the first node of a cluster loses its disk, it bootstraps a new cluster and has no seeds to
 //! probe. The members of its old cluster still connect to it, and the node reports them. The node
-//! rejects clients only if those members prove its secret or password, because a cluster with an
-//! outdated address must not be able to disable an unrelated node.
+//! rejects clients only if those members prove its secret or password, or use loopback addresses,
+//! because a cluster with an outdated address must not be able to disable a node on another host.
 //!
 //! A cluster that has [taken over](crate::cluster::take_over) was chosen by an operator, so it
 //! serves clients regardless of other clusters at its seeds. Members of the old cluster reject all
 //! clients.
 
 use std::collections::BTreeMap;
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use quorate_consensus::peers::{ClusterId, NodeInfo};
@@ -53,7 +54,7 @@ enum Cause {
     ExpectsMembers(usize),
     /// The node is the only member, and has found another cluster at a seed address.
     OtherCluster,
-    /// The node has bootstrapped alone, and another cluster proves its secret or password.
+    /// The node has bootstrapped alone, and a trusted cluster has a member at the node's address.
     Expected,
     /// The node is the only member, and has not probed its seed addresses yet.
     NotProbedYet,
@@ -178,8 +179,12 @@ impl SplitBrain {
         if let Some(by) = local.identity.taken_over_by {
             return Some(Cause::TakenOver(by));
         }
-        let is_expected =
-            !self.callers.is_empty() && local.config.secret.is_required() && !local.is_shard();
+        let is_trusted = |addr: &String| {
+            local.config.secret.is_required()
+                || addr.parse().is_ok_and(|addr: SocketAddr| addr.ip().is_loopback())
+                || addr.starts_with("localhost:")
+        };
+        let is_expected = self.callers.keys().any(is_trusted) && !local.is_shard();
         match local.config.entrance {
             _ if !is_sole_member(replica) || !replica.old_clusters().is_empty() => None,
             JoinMode::Expect(nodes @ 2..) if !replica.members().has_leavers() => {
