@@ -165,3 +165,29 @@ fn a_request_relayed_to_another_member_uses_the_callers_permissions() {
     let hottest = post(addr, "n2", "pw", &json!([["HOTKEYS", "TOP"]])).text();
     assert!(hottest.contains("read") && !hottest.contains("measured"), "{hottest}");
 }
+
+/// A member of 0.6.0 ignores a forwarded session, and would act as the user `default`.
+#[test]
+fn a_dashboard_session_is_forwarded_only_if_every_member_can_verify_it() {
+    for (formats, status) in [("1-6", 503), ("1-7", 200)] {
+        let mut cluster = Cluster::empty(&[]);
+        for mode in [JoinMode::Bootstrap, JoinMode::Join] {
+            cluster.add_as(mode, |recipe| {
+                recipe.variables = vec![("QUORATE_TEST_FORMATS".to_owned(), formats.to_owned())];
+            });
+        }
+        cluster.tell(0, &["ACL", "SETUSER", "ann", "on", ">pw", "~*", "&*", "+@all"]);
+        let (addr, body) = (cluster.addr(0), br#"{"user":"ann","password":"pw"}"#);
+        let json = [("content-type", "application/json")];
+        let login = http::request(addr, "POST /session", &json, body).unwrap();
+        let cookie = login.header("set-cookie").unwrap().split(';').next().unwrap();
+        let token = login.json()["token"].as_str().unwrap().to_owned();
+        let session = [("cookie", cookie), ("quorate-session", &token)];
+        let line = format!("GET /v1/nodes/{}/node", name(&cluster, 1));
+        until(&format!("formats {formats} give {status}"), LONG, || {
+            let response = http::request(addr, &line, &session, b"").unwrap();
+            let is_explained = status == 200 || response.text().contains("finish the upgrade");
+            (response.status == status && is_explained).then_some(()).ok_or(response.text())
+        });
+    }
+}

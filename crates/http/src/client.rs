@@ -396,9 +396,14 @@ impl Client {
         self.check(|_| Ok(())).is_ok()
     }
 
+    /// True if the request is authenticated by a dashboard session.
+    pub(crate) fn has_session(&self) -> bool {
+        self.session_end_ms.is_some()
+    }
+
     /// True if the request has a session, and that session is no longer valid.
     pub(crate) fn has_session_ended(&self) -> bool {
-        self.session_end_ms.is_some() && !self.is_logged_in()
+        self.has_session() && !self.is_logged_in()
     }
 
     /// Checks the permission to execute `request`.

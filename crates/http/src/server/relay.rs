@@ -58,6 +58,9 @@ const BODY_BYTES_MAX: usize = 1024 * 1024;
 /// The size limit of a response. It fits the CLIENT LIST of a node at its connection limit.
 const ANSWER_BYTES_MAX: usize = 16 * 1024 * 1024;
 const READ_BYTES: usize = 16 * 1024;
+/// The first cluster format in which every member verifies a forwarded session. An older member
+/// would execute the request as the user `default`.
+const SESSIONS_FORMAT: u64 = 7;
 /// The request headers that are forwarded.
 const HEADERS: [&str; 3] = ["authorization", "content-type", "idempotency-key"];
 
@@ -164,6 +167,12 @@ pub(crate) async fn pass_on(
     else {
         return Err(unreached("this node does not support forwarding"));
     };
+    if client.has_session() && client.health().await?.format < SESSIONS_FORMAT {
+        return Err(unreached(
+            "a dashboard session is valid on other members only when all of them run version 0.7.0 \
+             or later; finish the upgrade, or use the command line",
+        ));
+    }
     let (asker, dialled) = oneshot::channel();
     let busy = || unreached("too many forwarded requests are in progress on this node");
     let _place = places.try_acquire().map_err(|_| busy())?;
