@@ -122,6 +122,10 @@ fn refused_requests_and_starts_advise_methods() -> Outcome {
         let store = n1.store().timeout(Duration::from_mins(1));
         assert_advises(&store.add_learner("n2", "n2").await.unwrap_err(), "Store::demote_member");
         assert_advises(&store.add_member("n9", "n9").await.unwrap_err(), "Builder::start");
+        let own_text = "ERR the job failed; run `quorate lock x` first";
+        let script = format!("return redis.error_reply('{own_text}')");
+        let error = store.command(["EVAL", &script, "0"]).await.unwrap_err();
+        assert!(error.to_string().contains("run `quorate lock x` first"), "{error}");
         for (command, advice) in
             [("PUBLISH", "Store::publish"), ("INFO", "Store::status"), ("ACL", "a Redis client")]
         {

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_api::command::{self, Flags};
+use quorate_api::command::{self, Family, Flags};
 use quorate_api::delivery::{Pop, consumes};
 use quorate_api::limits::{DATABASES, IDEMPOTENCY_KEY_BYTES_MAX};
 use quorate_api::{Consistency, Idempotency, OwnedArgs, OwnedCall, Reply, Status};
@@ -243,6 +243,10 @@ impl Store {
 
     pub(crate) async fn execute(&self, submission: CommandOrTransaction) -> Result<Reply, Error> {
         let timeout = self.options.timeout;
+        let is_script = matches!(
+            &submission,
+            CommandOrTransaction::Call(call) if call.spec.family == Family::Scripting
+        );
         let reply = match &submission {
             CommandOrTransaction::Call(call) if consumes(&call.as_call()) => {
                 let (caller, receipt) =
@@ -256,6 +260,8 @@ impl Store {
             _ => self.ask(|answer| StoreRequest::Execute(submission, timeout, answer)).await,
         }??;
         match reply {
+            // The error of a script can be the user's own text, which must not be translated.
+            Reply::Error(error) if is_script => Err(Error::Rejected(error)),
             Reply::Error(error) => Err(Error::rejected(error)),
             reply => Ok(reply),
         }
