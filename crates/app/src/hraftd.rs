@@ -1,7 +1,7 @@
 //! Runs a node with the arguments and defaults of hraftd and its Redis fork when the binary is
 //! invoked as `hraftd` (`docs/use/http.md`).
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsString;
 use std::io::Write as _;
 use std::path::Path;
@@ -11,6 +11,7 @@ use quorate::{Env, Server};
 
 use crate::USAGE_CODE;
 use crate::failure::Failure;
+use crate::flags::SERVE;
 use crate::serve::{self, NodeHooks};
 use crate::settings::layers::{Layer, Layers, Source};
 use crate::settings::{BIND, PEERS_AT_HTTP};
@@ -84,9 +85,23 @@ pub(crate) fn run(args: &[OsString], version: &'static str) -> Result<(), Failur
     };
     // The usage of `quorate serve` does not apply to this command line.
     start().map_err(|failure| match failure {
-        Failure::Usage(text) => Failure::Code(USAGE_CODE, Some(text)),
+        Failure::Usage(text) => Failure::Code(USAGE_CODE, Some(with_variables(text))),
+        Failure::Other(text) => Failure::Other(with_variables(text)),
         other => other,
     })
+}
+
+/// Adds the variable for each flag of `quorate serve` that the error `text` advises, because this
+/// command line does not accept those flags.
+fn with_variables(text: String) -> String {
+    let words = text.split(|it: char| !it.is_ascii_lowercase() && it != '-');
+    let names = BTreeSet::from_iter(words.filter_map(|word| word.strip_prefix("--")));
+    let variable = |name| Some(SERVE.env(SERVE.flag(name)?));
+    let variables = Vec::from_iter(names.into_iter().filter_map(variable));
+    if variables.is_empty() {
+        return text;
+    }
+    format!("{text}\nUnder the name hraftd, use environment variables: {}", variables.join(", "))
 }
 
 #[derive(Debug)]
@@ -184,7 +199,6 @@ impl NodeHooks for Arguments {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::flags::SERVE;
 
     /// Returns the settings for the command line `line`, beside the variables `set`.
     fn settings(line: &str, set: &[&'static str]) -> Result<String, String> {
@@ -197,6 +211,12 @@ mod tests {
         Arguments::parse(&args)?.translate(&given, &mut flags)?;
         let names = ["id", "listen", "peer-listen", BIND, "join", "bootstrap"];
         Ok(names.map(|name| flags.get(name).unwrap_or("-")).join(" "))
+    }
+
+    #[test]
+    fn an_error_that_advises_flags_names_their_variables() {
+        let text = with_variables("set --password-file, or `--insecure`; not --x".to_owned());
+        assert!(text.ends_with("variables: QUORATE_INSECURE, QUORATE_PASSWORD_FILE"), "{text}");
     }
 
     #[test]
