@@ -317,9 +317,9 @@ impl Session {
         args: Args<'_>,
         translation: RewrittenCommand,
     ) {
-        let is_copied = changes_shared(translation.spec.id) && self.has_shards();
+        let is_shared = changes_shared(translation.spec.id);
         let RewrittenCommand { spec: asked, args: asked_args, finish } =
-            if is_copied && self.server.is_cluster_mode {
+            if is_shared && self.server.is_cluster_mode && self.has_shards() {
                 translated::function::repeatable(translation)
             } else {
                 translation
@@ -328,8 +328,9 @@ impl Session {
         self.submit(asked, asked_args.as_args());
         let (due, muted) = (due(spec, args), self.muted);
         // Block later commands in two cases: building this reply is expensive (DUMP, LCS), or the
-        // next command may call a Lua function that the shards have yet to copy.
-        if finish.is_work() || is_copied {
+        // next command may call a Lua function that a shard has yet to copy, even a shard that the
+        // first split creates meanwhile.
+        if finish.is_work() || is_shared {
             self.blocked = StallReason::Answers;
         }
         self.replies.await_other(ResponseAction::Translated { of, finish, due, muted });

@@ -21,20 +21,20 @@ use super::submission::Submission;
 
 impl Client {
     /// Takes over the client's session on the root group. `blocking` is a copy of the session's
-    /// last outstanding request, if that request is a blocking command. `changes_shared_state` is
-    /// true if any outstanding request may change users, functions or settings.
+    /// last outstanding request, if that request is a blocking command. The last change of users,
+    /// functions or settings is followed by `since_shared_change` requests.
     pub(super) fn adopt(
         &mut self,
         routes: &Routes,
         mut root: Box<dyn ScopedSession>,
         mut blocking: Option<SavedRequest>,
-        changes_shared_state: bool,
+        since_shared_change: usize,
     ) {
         assert!(self.sessions.root.is_none(), "the router takes over a session only once");
         assert!(self.queue.is_empty(), "no request is routed before the session is taken over");
         for remaining in (0..root.outstanding()).rev() {
             let mut submission = Submission::without_request(State::Sent(ROOT_UPSTREAM));
-            submission.changes_shared_state = changes_shared_state;
+            submission.changes_shared_state = remaining >= since_shared_change;
             if remaining == 0
                 && let Some(saved) = blocking.take()
             {

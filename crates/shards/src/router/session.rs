@@ -15,7 +15,9 @@ use quorate_api::delivery::{Recipient, consumes};
 use quorate_api::scope::{FullScope, ScopedSession};
 use quorate_api::shards::ShardId;
 use quorate_api::tracking::{Invalidations, Tracker};
-use quorate_api::{Answer, Call, CommandId as Id, Consistency, Error, Reply, Session, Transaction};
+use quorate_api::{
+    Answer, Call, CommandId as Id, Consistency, Error, Reply, Session, Spec, Transaction,
+};
 
 use super::blocked::BlockedCommand;
 use super::client::Client;
@@ -42,9 +44,9 @@ pub(super) struct RoutedSession {
     /// router can retry the command after the first split. The root group hands other commands
     /// [back](super::adoption).
     blocking: Option<Box<SavedRequest>>,
-    /// The client has changed users, functions or settings while the cluster was unsharded. The
-    /// first split may overtake such a change, and the new shard must then copy it.
-    has_changed_shared: bool,
+    /// The number of requests that `direct` has received after the last change of users, functions
+    /// or settings. If the first split overtakes that change, the new shard must copy the change.
+    since_shared_change: usize,
     /// The session's ID in the router's client table, allocated on first use.
     id: Option<SessionId>,
     caller: Option<Rc<SessionSettings>>,
@@ -67,7 +69,7 @@ impl RoutedSession {
             shared: Rc::clone(shared),
             direct: shared.root.as_ref().map(|root| root.open_scoped()),
             blocking: None,
-            has_changed_shared: false,
+            since_shared_change: usize::MAX,
             id: shared.root.is_none().then(|| shared.table.borrow_mut().open()),
             caller: None,
             recipient: None,
@@ -96,7 +98,7 @@ impl RoutedSession {
             self.register();
             let blocking = self.blocking.take().map(|saved| *saved);
             self.with(|client, routes| {
-                client.adopt(routes, root, blocking, self.has_changed_shared);
+                client.adopt(routes, root, blocking, self.since_shared_change);
             });
         }
     }
@@ -129,7 +131,7 @@ impl RoutedSession {
         let saved = self.save(&call);
         match &mut self.direct {
             Some(root) if !self.shared.is_routing() => {
-                self.has_changed_shared |= call.spec.routing == Routing::Shared;
+                self.since_shared_change = count_request(self.since_shared_change, [call.spec]);
                 self.blocking = saved.blocked.is_some().then(|| Box::new(saved));
                 root.submit(call);
             }
@@ -248,6 +250,14 @@ impl RoutedSession {
     }
 }
 
+/// Returns the number of requests `since` the last change of users, functions or settings, after
+/// another request with the commands `specs`.
+#[inline]
+fn count_request(since: usize, specs: impl IntoIterator<Item = &'static Spec>) -> usize {
+    let is_change = specs.into_iter().any(|spec| spec.routing == Routing::Shared);
+    if is_change { 0 } else { since.saturating_add(1) }
+}
+
 /// Returns whether a change of users, functions or settings has succeeded. A nil reply means that
 /// a concurrent change of the same record came first, so the shards have nothing new to copy.
 #[inline]
@@ -276,11 +286,12 @@ fn update_script_cache(scripts: &SharedScripts, work: &Work) {
 
 impl Session for RoutedSession {
     fn submit(&mut self, call: Call<'_>) {
-        let is_plain = !call.spec.flags.has(Flags::BLOCKING)
-            && call.spec.routing != Routing::Shared
-            && self.blocking.is_none();
+        let is_plain = !call.spec.flags.has(Flags::BLOCKING) && self.blocking.is_none();
         match &mut self.direct {
-            Some(root) if is_plain && !self.shared.is_routing() => root.submit(call),
+            Some(root) if is_plain && !self.shared.is_routing() => {
+                self.since_shared_change = count_request(self.since_shared_change, [call.spec]);
+                root.submit(call);
+            }
             _ => self.submit_slow_path(call),
         }
     }
@@ -290,8 +301,8 @@ impl Session for RoutedSession {
             && !self.shared.is_routing()
         {
             self.blocking = None;
-            self.has_changed_shared |=
-                transaction.calls.iter().any(|call| call.spec.routing == Routing::Shared);
+            let specs = transaction.calls.iter().map(|call| call.spec);
+            self.since_shared_change = count_request(self.since_shared_change, specs);
             return root.transact(transaction);
         }
         let work = Work::Transaction(Box::new(transaction));

@@ -213,7 +213,7 @@ fn a_change_of_users_that_the_first_split_overtakes_waits_for_the_new_shard() {
     let mut client = world.open();
     let first = split(&world);
     world.cluster.stalled.borrow_mut().insert(ShardId::ROOT);
-    send(&mut client, &["ACL.DELETE ann"]);
+    send(&mut client, &["ACL.DELETE ann", "SET a 1"]);
     world.cluster.shared_revision.set(1);
     world.plan(&first);
     world.cluster.split(&first);
@@ -222,5 +222,6 @@ fn a_change_of_users_that_the_first_split_overtakes_waits_for_the_new_shard() {
     world.settle();
     assert!(client.poll().is_pending());
     world.run_for(6_000);
-    assert!(matches!(first_error(&mut world, &mut client), Some(Error::Unknown { .. })));
+    let answers = world.answers(&mut client);
+    assert!(matches!(*answers, [Err(Error::Unknown { .. }), Ok(Reply::Ok)]), "{answers:?}");
 }
