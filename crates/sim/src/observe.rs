@@ -23,7 +23,7 @@ use crate::check::completeness::CommittedLog;
 use crate::check::election::Elections;
 use crate::check::following::{self, CopiedConfig};
 use crate::check::log_matching::Logs;
-use crate::check::machine::{self, StateReports};
+use crate::check::machine::StateReports;
 use crate::check::removals::Removals;
 use crate::check::splits::{self, Owners};
 use crate::check::violation::Violation;
@@ -176,10 +176,6 @@ impl RunObserver {
 
     /// Records a violation, unless its property has reached the reporting limit.
     pub(crate) fn tell(&self, violation: Violation) {
-        // After this fault, the final reads check instead that all nodes agree again.
-        if self.memory.was_corrupted() && violation.property == machine::SAFETY {
-            return;
-        }
         let mut all = self.violations.borrow_mut();
         if all.iter().filter(|it| it.property == violation.property).count() < TOLD_MAX {
             all.push(violation);

@@ -11,8 +11,7 @@ use quorate_consensus::{Index, NodeId, Term};
 
 use super::violation::Violation;
 
-/// The name of this property in a violation.
-pub const SAFETY: &str = "state machine safety";
+const SAFETY: &str = "state machine safety";
 
 /// The state of a member at an index.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -37,6 +36,8 @@ pub struct StateReports {
     states: BTreeMap<Index, FirstReport>,
     /// The last index that a member has applied since it started or received a snapshot.
     applied: BTreeMap<NodeId, Index>,
+    /// A fault has corrupted a value, so the states may differ. The entries must still be equal.
+    pub may_diverge: bool,
 }
 
 impl StateReports {
@@ -97,6 +98,6 @@ impl StateReports {
                 node.0, first.node.0, first.state
             )
         };
-        differs.then(|| Violation::new(SAFETY, evidence()))
+        (differs && !self.may_diverge).then(|| Violation::new(SAFETY, evidence()))
     }
 }

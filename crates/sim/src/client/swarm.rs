@@ -155,9 +155,8 @@ impl Families {
         // that starts while the disk is nearly full fails with OOM at its first write.
         let names = |cause: Cause| error.starts_with(&format!("OOM {} script: ", cause.text()));
         let is_disk_full = names(Cause::DiskFull) || names(Cause::FollowerDisksFull);
-        let has_limit = self.contains(Family::Eviction) || self.contains(Family::Quotas);
         (!self.is_empty() && (error.starts_with("BUSY ") || is_disk_full))
-            || (has_limit && error.starts_with("OOM "))
+            || (self.contains(Family::Eviction) && error.starts_with("OOM "))
     }
 }
 

@@ -108,7 +108,10 @@ impl MemberObserver {
 
     fn check_in(&self, group: ShardId, check: impl FnOnce(&mut Checks) -> Option<Violation>) {
         let groups = &mut *self.watch.groups.borrow_mut();
-        let Some(mut violation) = check(groups.entry(group).or_default()) else { return };
+        let checks = groups.entry(group).or_default();
+        // After this fault, the final reads check instead that all nodes agree again.
+        checks.machines.may_diverge = self.watch.memory.was_corrupted();
+        let Some(mut violation) = check(checks) else { return };
         if self.group.is_some() {
             violation.evidence = format!("{}: {}", name_of(group), violation.evidence);
         }

@@ -2,7 +2,7 @@
 //! that is rejected at the quota must have no effect.
 
 use super::Session;
-use crate::ledger::{Effect, Request};
+use crate::ledger::{Effect, Record, Request};
 
 /// The prefix of the namespace's keys.
 pub(crate) const PREFIX: &str = "quota:";
@@ -11,6 +11,11 @@ pub(crate) const BYTES: u64 = 150_000;
 const TTL_MS: &str = "2500";
 const SCRIPT: &str = "local length = redis.call('RPUSH', KEYS[1], ARGV[1]) \
     redis.call('SET', KEYS[2], string.rep('v', ARGV[2]), 'PX', ARGV[3]) return length";
+
+/// True if the request in `record` writes to the namespace.
+pub(super) fn limits(record: &Record) -> bool {
+    record.effects.iter().any(|(container, _)| container.name.starts_with(PREFIX))
+}
 
 pub(super) async fn step(session: &mut Session) -> Option<()> {
     // One hash tag, because keys that are spread over several shards cannot get a namespace.

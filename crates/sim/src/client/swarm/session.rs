@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use quorate_env::{Env, Mono};
 
+use super::quotas;
 use crate::client::connection::{CONNECT_LIMIT, Connection, NOT_APPLIED, REPLY_LIMIT};
 use crate::client::{Clients, ReadLevel, within};
 use crate::ledger::{Answer, Container, ContainerKind, Effect, Request, Route, Token};
@@ -291,14 +292,20 @@ impl Session {
             if let Some(PendingRequest { index, .. }) =
                 self.pending.pop_front_if(|it| it.frames == 0)
             {
-                self.finish(index, self.interpret(&frame));
+                self.finish(index, self.interpret(index, &frame));
             }
         }
         Ok(())
     }
 
-    fn interpret(&self, reply: &Frame) -> Answer {
+    /// Returns the outcome of the request at `index` in the ledger.
+    fn interpret(&self, index: usize, reply: &Frame) -> Answer {
+        let has_quota =
+            || self.clients.ledger.borrow().records.get(index).is_some_and(quotas::limits);
         match reply {
+            Frame::Error(text) if text.starts_with("OOM ") && has_quota() => {
+                Answer::Refused((**text).into())
+            }
             Frame::Error(text) if text.starts_with("UNKNOWN ") => Answer::Unknown((**text).into()),
             Frame::Error(text) if self.is_refusal(text) => Answer::Refused((**text).into()),
             Frame::Error(text) => Answer::Unexpected((**text).into()),
