@@ -32,6 +32,7 @@ test("keys that would look alike are shown differently", () => {
 test("a line is split as redis-cli splits it", () => {
   assert.deepEqual(parseLine(` set "a b\\x41\\n" 'it\\'s \\n'  `), ["set", "a bA\n", "it's \\n"]);
   assert.deepEqual(parseLine("rpush l 10\u00a0kg"), ["rpush", "l", "10\u00a0kg"]);
+  assert.deepEqual(parseLine(`echo a\\"b c" d'e f'`), ["echo", "a\\b c", "de f"]);
   for (const line of ['set "a', 'set "a"b', "set 'a"])
     assert.throws(() => parseLine(line), /quote/);
 });

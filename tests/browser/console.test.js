@@ -178,12 +178,19 @@ test("the console prints each shape of reply as redis-cli does", async (t) => {
     "eval 'redis.setresp(3) return {true,false,{err=\"ERR no\"},{{}},{map={a={1}}}}' 0",
     "ft.search notes nothing",
     "ft.search notes lines withscores",
+    "exec",
+    "discard",
+    "select x",
+    "select -1",
+    'echo a"b c"',
   ]) {
     const args = ["-3", "--no-raw", "-u", `redis://${node.addr}`];
     const printed = execFileSync("redis-cli", args, { input: line, encoding: "utf8" });
     // In this mode, redis-cli also prints the duration of a slow command.
     assert.equal(await enter(page, line), printed.replace(/\n(\([\d.]+s\)\n)?$/, ""), line);
   }
+  for (const line of ["multi", "incr large", "set large"]) await enter(page, line);
+  assert.match(await enter(page, "exec"), /^\(error\) EXECABORT .*\nERR wrong number of arguments/);
   // redis-cli has no format for big numbers.
   assert.equal(await enter(page, `eval 'return {big_number="12"}' 0`), "(big number) 12");
   for (const line of [

@@ -6,6 +6,7 @@ import { once } from "node:events";
 import { connect } from "node:net";
 import { test } from "node:test";
 import { parseDuration } from "../../crates/http/web/format.js";
+import { ratesOf } from "../../crates/http/web/history.js";
 import { checkLooks, open, until } from "./browser.js";
 import { startCluster } from "./nodes.js";
 import { card, click, confirm, sees } from "./page.js";
@@ -184,4 +185,14 @@ test("the writes that a follower catches up on are not plotted as load", async (
   await sees(card(page, "Operations per second"), "applied writes 47k");
   await checkLooks(page, "plots-catching-up");
   await page.unrouteAll({ behavior: "wait" });
+});
+
+test("the followers' writes are plotted for a leader that has lost its samples", () => {
+  /** @param {[string, string | null, number][]} rows */
+  const writes = (...rows) =>
+    ratesOf(rows.map(([id, leader, writes]) => /** @type {Sample} */ ({ id, leader, writes })))
+      .writes;
+  assert.equal(writes(["n1", "n2", 7_923], ["n3", "n2", 47_000]), 7_923);
+  assert.equal(writes(["n1", "n2", 7_923], ["n2", "n2", 12]), 12);
+  assert.equal(writes(["n3", null, 47_000]), 0);
 });

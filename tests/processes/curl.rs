@@ -209,19 +209,18 @@ fn the_start_lines_of_hraftd_work_as_printed() {
     let (_, section) = page.split_once("## Move from hraftd").unwrap();
     let lines = Vec::from_iter(section.lines().filter_map(|line| line.strip_prefix("$ ")));
     let (home, binary) = (tempfile::tempdir().unwrap(), quorate::binary());
-    // A person would wait for a node's start before the next command.
     let script = format!(
         r#"export HOME='{home}' PATH="{home}/.local/bin:$(dirname '{binary}'):$PATH"
         ip link set lo up
         hraftd() {{ exec hraftd "$@" &>>"$HOME/log"; }}
-        curl() {{ until command curl --silent --fail "$@"; do sleep 0.1; done; echo; }}
+        curl() {{ command curl --silent "$@"; echo; }}
         {printed}
         voters() {{ quorate member list --addr localhost:11000 | grep -cE ' (leader|follower) '; }}
         until [ "$(voters)" = 3 ]; do sleep 0.1; done
         {{ kill -KILL %1; wait %1; }} 2>/dev/null
-        curl -XPOST localhost:11001/key -d '{{"user2": "robin"}}'
+        curl -f --retry 5 --retry-connrefused localhost:11001/key -d '{{"user2": "robin"}}'
         {first}
-        curl -XGET localhost:11000/key/user2"#,
+        curl -f --retry 5 --retry-connrefused localhost:11000/key/user2"#,
         home = home.path().display(),
         printed = lines.join("\n"),
         first = lines[1],

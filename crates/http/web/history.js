@@ -57,13 +57,17 @@ export async function loadHistory(id) {
 
 /**
  * The writes that clients have sent. A member counts the writes that it applies, including old ones
- * while it catches up, so only the leaders' counts are used.
+ * while it catches up, so the leaders' counts are used. A leader that has restarted has lost its
+ * samples, and the lowest count of its followers replaces them.
  *
  * @param {Sample[]} samples
  */
 function writesOf(samples) {
   const ofShards = samples.reduce((sum, it) => sum + (it.led_writes ?? 0), 0);
-  return Math.max(ofShards, ...samples.filter((it) => it.leader === it.id).map((it) => it.writes));
+  const led = samples.filter((it) => it.leader === it.id).map((it) => it.writes);
+  const followed = samples.filter((it) => it.leader !== null).map((it) => it.writes);
+  const isLeaderMissing = led.length === 0 && followed.length > 0;
+  return Math.max(ofShards, ...(isLeaderMissing ? [Math.min(...followed)] : led));
 }
 
 /**

@@ -2,7 +2,7 @@
 // lets an administrator stop a user.
 
 import { call, query } from "../api.js";
-import { percentEncoded, unescaped } from "../bytes.js";
+import { percentEncoded, quoted, shown, unescaped } from "../bytes.js";
 import { ask } from "../dialog.js";
 import { askEach, checkAll, Everyone, idsOf } from "../everyone.js";
 import { micros, size } from "../format.js";
@@ -82,23 +82,29 @@ const stopColumn = (ids) => ({
   cell({ user }) {
     // Administrators may share `default` and `root`. INFO escapes the parentheses of real names.
     if (["default", "root"].includes(user) || user.startsWith("(")) return null;
+    const name = unescaped(user);
     const askStop = () =>
       ask({
-        title: `Stop the user ${user}`,
+        title: `Stop the user ${shown(name)}`,
         body: html`
           <p>All members will reject the user's logins and close the user's Redis connections.</p>
-          <p class="muted">To enable the user again, run <code>ACL SETUSER "${user}" on</code> in the console.</p>`,
+          <p class="muted">To enable the user again, run <code>ACL SETUSER ${quoted(name)} on</code> in the console.</p>`,
         action: "Stop",
         isDangerous: true,
-        submit: () => stop(unescaped(user), ids),
+        submit: () => stop(name, ids),
       });
-    return html`<button type="button" class="quiet" aria-label="Stop ${user}" onClick=${askStop}>Stop</button>`;
+    return html`<button type="button" class="quiet" aria-label="Stop ${shown(name)}" onClick=${askStop}>Stop</button>`;
   },
 });
 
 /** @type {Column[]} */
 const COLUMNS = [
-  { title: "User", kind: "data wide", cell: (it) => it.user, order: (it) => it.user },
+  {
+    title: "User",
+    kind: "data wide",
+    cell: (it) => shown(unescaped(it.user)),
+    order: (it) => it.user,
+  },
   { title: "Write cost", kind: "number", cell: (it) => size(it.cost), order: (it) => it.cost },
   { title: "Waiting", kind: "number", cell: (it) => micros(it.waitUs), order: (it) => it.waitUs },
   { title: "Buffers", kind: "number", cell: (it) => size(it.buffers), order: (it) => it.buffers },

@@ -39,6 +39,7 @@ export class Session {
   async execute(args, cancel) {
     const name = String(args[0]).toUpperCase();
     if (this.queued) return this.inTransaction(name, args, this.queued, cancel);
+    if (name === "EXEC" || name === "DISCARD") return { error: `ERR ${name} without MULTI` };
     if (name === "SELECT" && args.length === 2) return this.select(args[1]);
     this.pinnedDb = this.db;
     if (name === "MULTI" && args.length === 1) {
@@ -57,7 +58,10 @@ export class Session {
 
   /** @param {Bytes} number */
   select(number) {
-    if (!/^\d+$/.test(String(number)) || Number(number) >= DATABASES) {
+    if (!/^(0|-?[1-9]\d*)$/.test(String(number))) {
+      return { error: "ERR value is not an integer or out of range" };
+    }
+    if (Number(number) < 0 || Number(number) >= DATABASES) {
       return { error: "ERR DB index is out of range" };
     }
     if (this.watch.length > 0)
@@ -93,6 +97,12 @@ export class Session {
       if (isProblem(error, "precondition-failed")) return null;
       throw error;
     });
+    // The node sees the commands only now, so an invalid command could not be rejected earlier.
+    const errors = replies?.map((it) => it?.error) ?? [];
+    const aborted = errors.find((it) => it?.startsWith("EXECABORT "));
+    if (aborted && errors.every(Boolean)) {
+      return { error: [aborted, ...errors.filter((it) => it !== aborted)].join("\n") };
+    }
     const selected = queued.findLast(
       ([name], at) => /^select$/i.test(String(name)) && replies?.[at].status,
     );
