@@ -42,6 +42,8 @@ async fn front_connections(env: &Env, addr: &str) -> u64 {
 
 async fn move_back_and_forth(env: &Env, addr: &str) {
     let mut stream = env.net.connect(addr).await.unwrap();
+    // A connection moves only after its login is confirmed, which a read awaits but PING does not.
+    expect(&mut stream, "EXISTS a\r\n", ":0\r\n").await;
     // This exceeds the threshold of the third move, which short stays have doubled twice.
     let (pings, pongs) = ("PING\r\n".repeat(300), "+PONG\r\n".repeat(300));
     for round in 1..=3 {

@@ -213,7 +213,7 @@ fn a_change_of_users_that_the_first_split_overtakes_waits_for_the_new_shard() {
     let mut client = world.open();
     let first = split(&world);
     world.cluster.stalled.borrow_mut().insert(ShardId::ROOT);
-    send(&mut client, &["ACL.DELETE ann", "SET a 1"]);
+    send(&mut client, &["ACL.DELETE ann", "VKV.PUT k v"]);
     world.cluster.shared_revision.set(1);
     world.plan(&first);
     world.cluster.split(&first);
@@ -223,5 +223,5 @@ fn a_change_of_users_that_the_first_split_overtakes_waits_for_the_new_shard() {
     assert!(client.poll().is_pending());
     world.run_for(6_000);
     let answers = world.answers(&mut client);
-    assert!(matches!(*answers, [Err(Error::Unknown { .. }), Ok(Reply::Ok)]), "{answers:?}");
+    assert!(matches!(*answers, [Err(Error::Unknown { .. }), Ok(Reply::Int(_))]), "{answers:?}");
 }
