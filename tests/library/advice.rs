@@ -126,6 +126,9 @@ fn refused_requests_and_starts_advise_methods() -> Outcome {
         let script = format!("return redis.error_reply('{own_text}')");
         let error = store.command(["EVAL", &script, "0"]).await.unwrap_err();
         assert!(error.to_string().contains("run `quorate lock x` first"), "{error}");
+        let script = "return redis.error_reply('OOM the disks are full; see `quorate doctor`')";
+        let error = store.command(["EVAL", script, "0"]).await.unwrap_err();
+        assert!(!advises_the_binary(&error.to_string()), "{error}");
         for (command, advice) in
             [("PUBLISH", "Store::publish"), ("INFO", "Store::status"), ("ACL", "a Redis client")]
         {

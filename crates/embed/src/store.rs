@@ -9,7 +9,7 @@ use bytes::Bytes;
 use quorate_api::command::{self, Family, Flags};
 use quorate_api::delivery::{Pop, consumes};
 use quorate_api::limits::{DATABASES, IDEMPOTENCY_KEY_BYTES_MAX};
-use quorate_api::{Consistency, Idempotency, OwnedArgs, OwnedCall, Reply, Status};
+use quorate_api::{Consistency, ErrorCode, Idempotency, OwnedArgs, OwnedCall, Reply, Status};
 use tokio::sync::oneshot;
 
 use crate::advice;
@@ -260,8 +260,11 @@ impl Store {
             _ => self.ask(|answer| StoreRequest::Execute(submission, timeout, answer)).await,
         }??;
         match reply {
-            // The error of a script can be the user's own text, which must not be translated.
-            Reply::Error(error) if is_script => Err(Error::Rejected(error)),
+            // The error of a script can be the user's own text, which must not be translated. The
+            // node's advice for a script is about memory, quotas and disk space.
+            Reply::Error(error) if is_script && error.code != ErrorCode::Oom => {
+                Err(Error::Rejected(error))
+            }
             Reply::Error(error) => Err(Error::rejected(error)),
             reply => Ok(reply),
         }

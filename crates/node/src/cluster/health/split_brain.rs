@@ -253,11 +253,14 @@ fn explain(cause: Cause) -> String {
             "this node is alone in its cluster and a peer is in another cluster, so this node is \
              not a majority of the intended cluster. {WAY_OUT}"
         ),
-        Cause::Expected => "this node has bootstrapped its own cluster, but another cluster has a \
-            member at this address, so this node is not a majority. If the node has lost its disk, \
-            stop it, empty its data directory, and start it with the setting join in place of \
-            bootstrap. To keep its cluster instead, start it without bootstrap"
-            .to_owned(),
+        Cause::Expected => {
+            "this node is alone in its cluster, but another cluster has a member at \
+            this address, so this node is not a majority. To keep this node's data, as after a \
+            restore, stop the members of the other cluster, or set bootstrap to false \
+            (QUORATE_BOOTSTRAP=false). If the node has lost its disk instead, stop it, empty its \
+            data directory, and start it with the setting join in place of bootstrap"
+                .to_owned()
+        }
         Cause::NotProbedYet => "this node is alone in its cluster, and is still checking whether \
             its peers are in another cluster"
             .to_owned(),
