@@ -183,7 +183,7 @@ fn a_dashboard_session_is_forwarded_only_if_every_member_can_verify_it() {
         let cookie = login.header("set-cookie").unwrap().split(';').next().unwrap();
         let token = login.json()["token"].as_str().unwrap().to_owned();
         let session = [("cookie", cookie), ("quorate-session", &token)];
-        let line = format!("GET /v1/nodes/{}/node", name(&cluster, 1));
+        let line = format!("GET /v1/nodes/{}/history", name(&cluster, 1));
         until(&format!("formats {formats} give {status}"), LONG, || {
             let response = http::request(addr, &line, &session, b"").unwrap();
             let is_explained = status == 200 || response.text().contains("finish the upgrade");

@@ -492,7 +492,7 @@ impl<'a> Run<'a> {
         for host in self.client_hosts.clone() {
             self.world.kill(host, KillMode::Process);
         }
-        let asked = self.world.now();
+        let (asked, disputes) = (self.world.now(), self.world.times_said(live::DISPUTED));
         // This is the final operator request.
         self.operator_queue.order(Request::CheckVotes);
         let host = self.world.add_host("probe");
@@ -513,6 +513,10 @@ impl<'a> Run<'a> {
         self.wait(limit.saturating_sub(spent), || progress.get().done);
         self.healing = RecoveryTimes::new(asked, progress.get(), orders);
         let is_excused = before.iter().all(|(words, times)| self.world.times_said(words) > *times);
+        let needs_operator = self.cluster.watch().memory.was_corrupted()
+            && self.world.times_said(live::SNAPSHOT_REFUSED) > 0
+            && self.world.times_said(live::DISPUTED) > disputes;
+        let is_excused = is_excused || needs_operator;
         // In a sharded cluster, the group without a leader may not be the one that got the first
         // write.
         let lacks_leader = setup.may_have_shards() && !(settled && progress.get().done);
