@@ -132,6 +132,7 @@ const SHARD_BRANCHES: &[&str] = &[
     "a message followed its write",
     "a new function was tried",
     "a new user was tried",
+    "swarm: a quota refused a write",
 ];
 
 /// Returns the faults and branches that the campaign should have covered but did not. With

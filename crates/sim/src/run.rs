@@ -191,6 +191,7 @@ struct Run<'a> {
     /// When the checks last inspected the members.
     looked: SimTime,
     way: Option<GrowthProgress>,
+    has_ordered_quota: bool,
 }
 
 impl<'a> Run<'a> {
@@ -230,6 +231,7 @@ impl<'a> Run<'a> {
             listener: world.listen_for(TriggerPoint::LOGGED.map(|(_, words)| words).into()),
             looked: SimTime::ZERO,
             way: GrowthProgress::of(setup.growth),
+            has_ordered_quota: false,
             numbers,
             world,
             cluster,
@@ -264,7 +266,6 @@ impl<'a> Run<'a> {
         }
         if setup.families.contains(Family::Quotas) && setup.growth == GrowthMode::Drawn {
             self.operator_queue.order(Request::Reshape(LayoutChange::Namespace));
-            self.operator_queue.order(Request::Reshape(LayoutChange::Quota));
         }
         if setup.together {
             self.cluster.bootstrap_together();
@@ -315,10 +316,20 @@ impl<'a> Run<'a> {
         while self.world.now() < self.ends {
             self.carry_out_due();
             self.hear_operator();
+            self.order_quota();
             self.go_on_growing();
             let look = (self.world.now() + LOOK).min(self.ends);
             let next = self.agenda.first_key_value().map_or(look, |((at, _), _)| look.min(*at));
             self.pass(next);
+        }
+    }
+
+    /// Requests the swarm's quota as soon as its namespace exists.
+    fn order_quota(&mut self) {
+        let layout = self.cluster.watch().layout();
+        let has_namespace = layout.is_some_and(|it| !it.map.namespaces().prefixes().is_empty());
+        if has_namespace && !std::mem::replace(&mut self.has_ordered_quota, true) {
+            self.operator_queue.order(Request::Reshape(LayoutChange::Quota));
         }
     }
 

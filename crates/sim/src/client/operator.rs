@@ -155,7 +155,7 @@ pub struct OperatorQueue {
 
 impl OperatorQueue {
     /// Queues a request. Leadership transfers and shard changes are useful only if they run soon,
-    /// so they are dropped if too many are already queued.
+    /// so they are dropped if too many are already queued. The swarm's quota is never dropped.
     pub fn order(&self, request: Request) {
         let is_transfer = |request: &Request| matches!(request, Request::Transfer(_));
         if is_transfer(&request) && self.orders.borrow().iter().any(is_transfer) {
@@ -163,7 +163,8 @@ impl OperatorQueue {
         }
         let is_of_shards = |request: &&Request| matches!(request, Request::Reshape(_));
         let waiting = self.orders.borrow().iter().filter(is_of_shards).count();
-        if is_of_shards(&&request) && waiting >= RESHAPINGS_MAX {
+        let is_quota = request == Request::Reshape(LayoutChange::Quota);
+        if is_of_shards(&&request) && !is_quota && waiting >= RESHAPINGS_MAX {
             return;
         }
         self.orders.borrow_mut().push_back(request);
@@ -311,8 +312,8 @@ async fn reshape(
         LayoutChange::Namespace => format!("NAMESPACE 1 0/{}", quotas::PREFIX),
         LayoutChange::Quota => format!("QUOTA {} 0/{}", quotas::BYTES, quotas::PREFIX),
     };
-    // A namespace is requested while the nodes are still joining, and a quota during its split.
-    let is_initial = matches!(order, LayoutChange::Namespace | LayoutChange::Quota);
+    // A namespace is requested while the nodes are still joining.
+    let is_initial = order == LayoutChange::Namespace;
     for _ in 0..if is_initial { INITIAL_ATTEMPTS_MAX } else { RESHAPINGS_MAX } {
         match ask_anyone(env, operator_queue, &Vec::from_iter(words.split(' '))).await {
             AdminOutcome::Done | AdminOutcome::Members(_) => return Some(Verdict::Reshaped(order)),

@@ -138,9 +138,9 @@ impl Families {
         self.0.contains(&family)
     }
 
-    /// The number of families that each store up to a megabyte without a TTL.
+    /// The number of families that each store about a megabyte.
     pub fn heavy_count(&self) -> u64 {
-        let heavy = [Family::Large, Family::Staged, Family::Bulk];
+        let heavy = [Family::Large, Family::Staged, Family::Bulk, Family::Quotas];
         heavy.into_iter().filter(|family| self.contains(*family)).count() as u64
     }
 

@@ -2,12 +2,12 @@
 //! that is rejected at the quota must have no effect.
 
 use super::Session;
-use crate::ledger::{Effect, Record, Request};
+use crate::ledger::{Answer, Effect, Record, Request};
 
 /// The prefix of the namespace's keys.
 pub(crate) const PREFIX: &str = "quota:";
 /// The quota of the namespace.
-pub(crate) const BYTES: u64 = 150_000;
+pub(crate) const BYTES: u64 = quorate_api::quota::QUOTA_BYTES_MIN;
 const TTL_MS: &str = "2500";
 const SCRIPT: &str = "local length = redis.call('RPUSH', KEYS[1], ARGV[1]) \
     redis.call('SET', KEYS[2], string.rep('v', ARGV[2]), 'PX', ARGV[3]) return length";
@@ -21,17 +21,19 @@ pub(super) async fn step(session: &mut Session) -> Option<()> {
     // One hash tag, because keys that are spread over several shards cannot get a namespace.
     let tag = format!("{PREFIX}{{q}}");
     let (log, token) = (session.log(&tag), session.token());
-    let (key, bytes) = (format!("{tag}{}", session.below(8)), session.below(BYTES / 2).to_string());
+    let (key, bytes) = (format!("{tag}{}", session.below(8)), session.below(BYTES / 2));
     let request = if session.one_in(2) {
-        let token_text = token.to_string();
+        // The log contains a script's whole value, which is slow to simulate.
+        let (token_text, bytes) = (token.to_string(), (bytes / 16).to_string());
         Request::new(&["EVAL", SCRIPT, "2", &log.name, &key, &token_text, &bytes, TTL_MS])
             .with(&log, Effect::Put(token))
     } else {
         Request::transaction([
             session.push(&log),
-            Request::new(&["SETRANGE", &key, &bytes, "v"]),
+            Request::new(&["SETRANGE", &key, &bytes.to_string(), "v"]),
             Request::new(&["PEXPIRE", &key, TTL_MS]),
         ])
     };
-    session.ask_tokens(request).await.map(drop)
+    let Answer::Refused(why) = session.ask(request).await else { return Some(()) };
+    why.contains("has reached its quota").then(|| session.count("swarm: a quota refused a write"))
 }
