@@ -75,7 +75,8 @@ impl Fixture {
             self.sim.run_for(TICK);
             let (members, now) = (self.members(), self.sim.world.now());
             if members.is_empty() {
-                ensure(now - self.led_at < LEADERLESS_MAX, || format!("no leader at {now:?}"))?;
+                // A panic prints the simulation's trace, which an error would not.
+                assert!(now - self.led_at < LEADERLESS_MAX, "no leader at {now:?}");
                 continue;
             }
             self.led_at = now;
