@@ -22,7 +22,7 @@ fn pair(name: &str) -> Pair {
 }
 
 /// Runs `main` on a thread that can have a server's sockets and tasks.
-fn on_a_thread<F>(main: impl FnOnce() -> F + Send + 'static) -> Outcome
+pub(crate) fn on_a_thread<F>(main: impl FnOnce() -> F + Send + 'static) -> Outcome
 where
     F: Future<Output = Outcome> + 'static,
 {
@@ -152,6 +152,30 @@ fn a_node_requires_tls_and_keeps_an_audit_log() -> Outcome {
     assert!(node.store().get("audited")?.is_some());
     node.shutdown()?;
     assert!(std::fs::read_to_string(path)?.contains("audited"));
+    Ok(())
+}
+
+#[test]
+fn a_node_replaces_itself_and_its_successor_keeps_the_data() -> Outcome {
+    for has_peer in [false, true] {
+        let network = quorate::Network::new();
+        let builder = |name: &str| Builder::new(name).in_memory().network(&network);
+        run(async {
+            let old = builder("old").bootstrap().start().await?;
+            let _peer = match has_peer {
+                true => Some(builder("peer").join(["old"]).start().await?),
+                false => None,
+            };
+            let new = builder("new").start().await?;
+            let store = old.store().timeout(Duration::from_mins(1));
+            store.set("k", "v").await?;
+            store.replace_member("old", "new", "new").await?;
+            drop(old);
+            let store = new.store().timeout(Duration::from_mins(1));
+            assert_eq!(store.get("k").await?.as_deref(), Some(&b"v"[..]));
+            Outcome::Ok(())
+        })?;
+    }
     Ok(())
 }
 

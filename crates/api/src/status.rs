@@ -97,7 +97,8 @@ pub enum Wish {
     Vote,
     /// The member stays a learner until an operator promotes it.
     StaysLearner,
-    /// When the learner has caught up, it replaces the member with this Raft ID.
+    /// When the learner has caught up, it replaces the member with this Raft ID. The new voter
+    /// keeps this wish until the cluster no longer depends on the old voter.
     Replaces(u64),
 }
 

@@ -103,7 +103,7 @@ impl Node {
                 }
             };
             let local = InProcessClient { env: env.clone(), handle: server.handle() };
-            let pops = std::rc::Rc::downgrade(&server.library_pops);
+            let pops = std::rc::Rc::downgrade(&server.pops);
             let serving = requests::serve(local, server.api(), pops, patience, asked);
             env.tasks.spawn(Box::pin(serving));
             drop(up.send(Ok(StartupInfo { addrs: server.addrs().to_vec(), is_new })));
@@ -254,12 +254,12 @@ fn is_in(status: &Status) -> bool {
 
 /// Returns true if a joining node is ready: it is a voter, or a learner that will not be promoted.
 fn is_settled(status: &Status) -> bool {
+    let own = status.members.iter().find(|member| member.node == status.node);
     match status.role {
         _ if status.loading => false,
         Role::Waiting | Role::Candidate | Role::Stopped => false,
-        Role::Follower | Role::Leader => true,
+        Role::Follower | Role::Leader => own.is_none_or(|own| own.wish.replaces().is_none()),
         Role::Learner => {
-            let own = status.members.iter().find(|member| member.node == status.node);
             own.is_some_and(|own| own.wish == Wish::StaysLearner || own.is_spare)
                 || status.members.iter().filter(|member| member.voter).count() >= VOTERS_MAX
         }

@@ -327,7 +327,7 @@ impl Api for Node {
 
     fn status(&self) -> Status {
         let driver = self.driver.borrow();
-        status(&driver.local, &driver.replica, &driver.membership.addresses, &driver.health)
+        status(&driver.local, &driver.replica, &driver.membership, &driver.health)
     }
 
     fn is_loading(&self) -> bool {

@@ -71,7 +71,7 @@ pub(crate) struct Membership {
     pub(crate) manual_transfer: ManualTransfer,
     pub(crate) zone: ZoneReporter,
     pending: Vec<PendingChange>,
-    departure: VoterRemoval,
+    pub(crate) departure: VoterRemoval,
 }
 
 impl Membership {
@@ -180,7 +180,7 @@ impl Membership {
             return local.stop_unless_format_known(replica);
         }
         registration.follow_layout(local, replica);
-        self.note_departure(replica, &before.configuration);
+        self.note_departure(replica, before);
         if before.members.policy() != replica.members().policy() {
             // A new policy overrides an operator's earlier choice of leader.
             self.manual_transfer = ManualTransfer::default();

@@ -208,7 +208,7 @@ impl Requests {
                 // WAIT on a follower polls the leader's status until enough members have stored the
                 // write. Flush the batched appends, so that batching does not delay WAIT.
                 replica.send_all_bundles();
-                let status = status(local, replica, &membership.addresses, health);
+                let status = status(local, replica, membership, health);
                 Action::Respond(Ok(AdminReply::Status(Box::new(status))))
             }
             AdminRequest::Join { .. }

@@ -10,7 +10,7 @@ use quorate_replica::members::{DesiredRole, Member};
 use crate::cluster::archive::Archive;
 use crate::cluster::health::Health;
 use crate::cluster::health::failure_detector::FailureDetector;
-use crate::cluster::membership::addresses::AddressBook;
+use crate::cluster::membership::Membership;
 use crate::cluster::membership::healing::is_spare;
 use crate::context::local::LocalNode;
 
@@ -22,7 +22,7 @@ fn millis(duration: std::time::Duration) -> u64 {
 pub(crate) fn status(
     local: &LocalNode,
     replica: &Replica,
-    addresses: &AddressBook,
+    membership: &Membership,
     health: &Health,
 ) -> Status {
     let presentation = crate::context::presentation::of_node(&local.config, replica);
@@ -54,7 +54,7 @@ pub(crate) fn status(
     status.alarms = health.alarms.raised().to_vec();
     status.policy = replica.members().policy().cloned();
     if let Some(group) = replica.group() {
-        status.members = describe_members(local, replica, addresses, &health.detector, group);
+        status.members = describe_members(local, replica, membership, &health.detector, group);
         for member in &mut status.members {
             member.is_catching_up = health.isolation.catching_up.has(replica, NodeId(member.node));
         }
@@ -81,7 +81,7 @@ pub(crate) fn backup_status(
 fn describe_members(
     local: &LocalNode,
     replica: &Replica,
-    addresses: &AddressBook,
+    membership: &Membership,
     detector: &FailureDetector,
     group: &Group,
 ) -> Vec<MemberStatus> {
@@ -93,7 +93,9 @@ fn describe_members(
         let own = node == replica.node();
         let known = progress.iter().find(|progress| progress.node == node);
         let matched = known.map_or(if own { last.0 } else { 0 }, |known| known.matched.0);
-        let (addr, peer_addr) = addresses.addrs(local, replica, node, member);
+        let (addr, peer_addr) = membership.addresses.addrs(local, replica, node, member);
+        // The old voter receives no confirmation entry, but a removal notice after that entry.
+        let replaced = membership.departure.replaced_by(node).filter(|_| !local.identity.removed);
         MemberStatus {
             node: node.0,
             id: member.name.clone(),
@@ -108,7 +110,7 @@ fn describe_members(
             silent_ms: millis(detector.of(node, replica.now())).max(detector.is_down(node).into()),
             zone: replica.members().zone(node).to_owned(),
             is_spare: is_spare(replica, node),
-            wish: match member.desired_role {
+            wish: match replaced.map_or(member.desired_role, DesiredRole::Replaces) {
                 DesiredRole::Vote => status::Wish::Vote,
                 // A learner that `swap_voter` has promoted keeps its desired role `StaysLearner`,
                 // so report it as a voter.

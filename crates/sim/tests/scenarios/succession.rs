@@ -3,11 +3,12 @@
 
 use std::time::Duration;
 
-use quorate_api::status::Role;
+use quorate_api::status::{MemberStatus, Role, Wish};
 use quorate_node::{Config, JoinMode};
 use quorate_sim::cluster::{NodeSpec, OPERATOR_PORT};
 use quorate_sim::world::KillMode;
 
+use crate::healing::members;
 use crate::sim::{Sim, ok};
 
 /// Seed 23 of profile `members`: the only voter was the leader, had no node to transfer leadership
@@ -95,6 +96,42 @@ fn a_replaced_voter_stops_once_the_remaining_members_have_stored_the_change_dura
             sim.start(number);
         }
         sim.until("those who stay elect one of them", |sim| sim.leader().is_some());
+        assert_eq!(sim.ask(stays, &["SET", "k", "v"]).0, ok(), "seed {seed}");
+    }
+}
+
+/// A rolling replacement stops the next voter as soon as the last replacement is reported as
+/// complete. While the dead voter still counts, that would leave no majority.
+#[test]
+fn another_voter_can_fail_as_soon_as_a_replacement_is_reported_as_complete() {
+    for seed in 1..=12 {
+        let waits = |spec: &NodeSpec, config: &mut Config| {
+            if spec.number == 4 {
+                config.entrance = JoinMode::Wait;
+            }
+        };
+        let mut sim = Sim::unstarted(seed, 4, |_| (), waits, |_| ());
+        (1..=4).for_each(|number| sim.start(number));
+        sim.until("three vote", |sim| members(sim).iter().filter(|it| it.voter).count() == 3);
+        let leader = sim.leader().unwrap();
+        let (dead, follower) = (leader % 3 + 1, (leader + 1) % 3 + 1);
+        sim.stop(dead, KillMode::Power);
+        let addr = format!("n{leader}:{OPERATOR_PORT}");
+        sim.say_at(&addr, &["JOIN", "n4", "n4:7000", &format!("n{dead}")]);
+        let is_complete = |it: &MemberStatus| it.id == "n4" && it.voter && it.wish == Wish::Vote;
+        let deadline = sim.world.now() + Duration::from_secs(30);
+        while !sim.status(leader).members.iter().any(is_complete) {
+            assert!(sim.world.now() < deadline, "seed {seed}: {:?}", members(&sim));
+            sim.run_for(Duration::from_micros(200));
+        }
+        let (fails, stays) = if seed % 2 == 0 { (leader, follower) } else { (follower, leader) };
+        for number in [fails, stays, 4] {
+            sim.stop(number, KillMode::Power);
+        }
+        for number in [stays, 4] {
+            sim.start(number);
+        }
+        sim.until(&format!("seed {seed}: a leader is elected"), |sim| sim.leader().is_some());
         assert_eq!(sim.ask(stays, &["SET", "k", "v"]).0, ok(), "seed {seed}");
     }
 }

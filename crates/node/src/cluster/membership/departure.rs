@@ -8,8 +8,9 @@
 //! caller receive a response, and the removed member may stop.
 
 use quorate_api::Error;
-use quorate_consensus::{CommittedEntry, EntryBody, Index, MembershipConfig, Term};
-use quorate_replica::Replica;
+use quorate_consensus::{CommittedEntry, EntryBody, Index, MembershipConfig, NodeId, Term};
+use quorate_replica::members::DesiredRole;
+use quorate_replica::{ClusterState, Replica};
 
 use super::{AwaitedEntry, PendingChange};
 use crate::cluster::membership::Membership;
@@ -31,11 +32,25 @@ pub(crate) struct VoterRemoval {
     /// Removal requests whose membership change is applied, but whose confirmation entry is not
     /// appended yet.
     pub(super) pending_removals: Vec<PendingChange>,
+    replacement: Option<Replacement>,
+}
+
+/// A replacement whose old voter has left the member table, but is not [gone](Membership::is_gone)
+/// yet. Until then, the cluster may not survive the failure of another voter.
+#[derive(Clone, Copy, Debug)]
+struct Replacement {
+    old: NodeId,
+    new: NodeId,
 }
 
 impl VoterRemoval {
     pub(crate) fn is_confirmed(&self) -> bool {
         self.unconfirmed_index.is_none()
+    }
+
+    /// Returns the removed voter whose replacement by `node` is not confirmed yet.
+    pub(crate) fn replaced_by(&self, node: NodeId) -> Option<NodeId> {
+        self.replacement.filter(|it| it.new == node).map(|it| it.old)
     }
 }
 
@@ -49,9 +64,18 @@ fn removes_voter(before: &MembershipConfig, after: &MembershipConfig) -> bool {
 impl Membership {
     /// Marks the membership change that was just applied as unconfirmed, if it removed or demoted a
     /// voter.
-    pub(crate) fn note_departure(&mut self, replica: &Replica, before: &MembershipConfig) {
-        if removes_voter(before, replica.configuration()) {
-            let departure = &mut self.departure;
+    pub(crate) fn note_departure(&mut self, replica: &Replica, before: &ClusterState) {
+        let departure = &mut self.departure;
+        for (new, member) in before.members.iter() {
+            if let DesiredRole::Replaces(old) = member.desired_role
+                && before.configuration.is_voter(old)
+                && before.members.get(old).is_some()
+                && replica.members().has_left(old)
+            {
+                departure.replacement = Some(Replacement { old, new });
+            }
+        }
+        if removes_voter(&before.configuration, replica.configuration()) {
             departure.unconfirmed_index = Some(replica.applied());
             departure.confirmation_term = None;
         }
@@ -64,6 +88,7 @@ impl Membership {
         if replica.members().has_leavers() {
             let departure = &mut self.departure;
             departure.term = term;
+            departure.replacement = None;
             departure.unconfirmed_index = Some(replica.applied());
             departure.confirmation_term = None;
         }
@@ -125,6 +150,7 @@ impl Membership {
         {
             return;
         }
+        departure.replacement.take_if(|it| !replica.configuration().is_voter(it.old));
         self.send_removal_notices(replica, Vec::new());
         self.addresses.link_members(replica);
         if self.is_gone(replica, replica.node()) {

@@ -115,7 +115,8 @@ impl Fixture {
             let members = members(&self.sim);
             let there = members.iter().filter(|it| it.alive && (it.voter || it.is_spare)).count();
             let voters = Vec::from_iter(members.iter().filter(|it| it.voter).map(|it| it.alive));
-            if there == self.running.len() && voters == [true; 3] {
+            let is_replacing = members.iter().any(|it| it.wish.replaces().is_some());
+            if there == self.running.len() && voters == [true; 3] && !is_replacing {
                 self.voters_min = 3;
                 self.sim.until_shards_follow();
                 return Ok(());
