@@ -90,6 +90,7 @@ const BRANCHES: &[&str] = &[
     "a lease ran out",
     "a lock was held",
     "a lock was left to run out",
+    "a lost lock stopped a write",
     "BUSY",
     "OOM",
     "ERR Error running script: Script killed",

@@ -10,6 +10,7 @@
 //! | `list` | The pages of a list show the state at the list's revision, with exact counts. |
 //! | `lease` | A lease lasts for at least its TTL, measured in true time from when its last renewal was sent. |
 //! | `lock` | A lock has one holder at a time, and later holders have higher fencing tokens. |
+//! | `fence` | A write that requires a lock never takes effect after the loss of the lock, or after a later holder's write. |
 
 mod truth;
 

@@ -4,6 +4,7 @@
 //! Watchers are not tied to a node: any idle client can take over a watcher and resume it from its
 //! last position.
 
+mod fencing;
 mod leasing;
 mod watching;
 

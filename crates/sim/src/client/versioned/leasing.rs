@@ -1,5 +1,7 @@
 //! Implements clients that acquire leases and locks, and deliberately let some of them expire.
 
+use std::cell::Cell;
+use std::rc::Rc;
 use std::time::Duration;
 
 use quorate_api::versioned::lock::{HeldLock, LockClaim, Outcome, acquire, release};
@@ -99,6 +101,8 @@ impl Client {
             record.holds.push(hold);
             record.holds.len() - 1
         });
+        let is_released = Rc::new(Cell::new(false));
+        self.env.tasks.spawn(Box::pin(self.clone().fence(held.clone(), Rc::clone(&is_released))));
         while self.goes_on_after(0..400).await && self.below(2) == 0 && self.renew(lease).await {}
         if self.below(4) == 0 {
             return self.shared.now.count("a lock was left to run out");
@@ -109,10 +113,10 @@ impl Client {
             record.leases.entry(lease).or_default().is_revoked = is_revoked;
         });
         // If this request fails, the lease expires instead.
-        if is_revoked {
-            drop(self.ask(&LeaseRevoke { id: lease }).await);
+        is_released.set(if is_revoked {
+            matches!(self.ask(&LeaseRevoke { id: lease }).await, Some(Ok(_)))
         } else {
-            drop(self.ask(&release(&held.key, held.token)).await);
-        }
+            matches!(self.ask(&release(&held.key, held.token)).await, Some(Ok(_)))
+        });
     }
 }
