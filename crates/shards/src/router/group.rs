@@ -41,6 +41,8 @@ pub(super) trait Group: RootServices {
     fn has_leader(&self) -> bool;
     fn is_loading(&self) -> bool;
     fn was_removed(&self) -> bool;
+    /// True once this member has applied the plan of the cluster's first split.
+    fn has_shards(&self) -> bool;
     fn shared_revision(&self) -> u64;
     fn limit_tracking(&self, keys_max: usize);
 }
@@ -76,6 +78,10 @@ impl Group for Node {
 
     fn was_removed(&self) -> bool {
         Self::was_removed(self)
+    }
+
+    fn has_shards(&self) -> bool {
+        self.shards().is_some_and(|shards| shards > 0)
     }
 
     fn shared_revision(&self) -> u64 {

@@ -46,6 +46,7 @@ pub(super) struct RoutedSession {
     blocking: Option<Box<SavedRequest>>,
     /// The number of requests that `direct` has received after the last change of users, functions
     /// or settings. If the first split overtakes that change, the new shard must copy the change.
+    /// `usize::MAX` if no such change is outstanding.
     since_shared_change: usize,
     /// The session's ID in the router's client table, allocated on first use.
     id: Option<SessionId>,
@@ -205,6 +206,14 @@ impl RoutedSession {
         if let Some(root) = &mut self.direct
             && !self.shared.is_routing()
         {
+            // A follower can apply the first split and a later change of users in one iteration.
+            // The router, which another task is about to start, must hold back that reply.
+            if self.since_shared_change < root.outstanding()
+                && self.shared.root.as_ref().is_some_and(|root| root.has_shards())
+            {
+                self.shared.env.tasks.wake_later(cx.waker());
+                return Poll::Pending;
+            }
             let Poll::Ready(answer) = root.poll_answer(cx) else {
                 let blocked = self.blocking.as_mut().and_then(|saved| saved.blocked.as_mut());
                 if let Some(blocked) = blocked.filter(|blocked| blocked.waiting == WaitState::No)
@@ -215,8 +224,9 @@ impl RoutedSession {
                 }
                 return Poll::Pending;
             };
-            if self.blocking.is_some() && root.outstanding() == 0 {
+            if root.outstanding() == 0 {
                 self.blocking = None;
+                self.since_shared_change = usize::MAX;
             }
             return Poll::Ready(answer);
         }
@@ -311,10 +321,9 @@ impl Session for RoutedSession {
     }
 
     fn poll_answer(&mut self, cx: &mut Context<'_>) -> Poll<Answer> {
+        let is_plain = self.blocking.is_none() && self.since_shared_change == usize::MAX;
         match &mut self.direct {
-            Some(root) if self.blocking.is_none() && !self.shared.is_routing() => {
-                root.poll_answer(cx)
-            }
+            Some(root) if is_plain && !self.shared.is_routing() => root.poll_answer(cx),
             _ => self.poll_slow_path(cx),
         }
     }

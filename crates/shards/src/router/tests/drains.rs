@@ -225,3 +225,22 @@ fn a_change_of_users_that_the_first_split_overtakes_waits_for_the_new_shard() {
     let answers = world.answers(&mut client);
     assert!(matches!(*answers, [Err(Error::Unknown { .. }), Ok(Reply::Int(_))]), "{answers:?}");
 }
+
+#[test]
+fn a_change_of_users_that_is_applied_before_the_router_starts_waits_for_the_new_shard() {
+    let mut world = Fixture::new(1, 0);
+    let mut client = world.open();
+    let first = split(&world);
+    send(&mut client, &["ACL.DELETE ann"]);
+    world.cluster.shared_revision.set(1);
+    world.cluster.has_shards.set(true);
+    world.settle();
+    assert!(client.poll().is_pending());
+    world.plan(&first);
+    world.cluster.split(&first);
+    world.machine.put(first.child, Location::Local);
+    world.settle();
+    assert!(client.poll().is_pending());
+    world.run_for(6_000);
+    assert!(matches!(first_error(&mut world, &mut client), Some(Error::Unknown { .. })));
+}

@@ -94,6 +94,8 @@ pub(super) struct Cluster {
     pub(super) stalled: RefCell<BTreeSet<ShardId>>,
     /// The revision of the root group's users, functions and settings. No shard ever copies them.
     pub(super) shared_revision: Cell<u64>,
+    /// Whether the root group has applied the first split, although the router has not started.
+    pub(super) has_shards: Cell<bool>,
 }
 
 struct Request {
@@ -336,6 +338,9 @@ impl Group for Member {
     }
     fn is_loading(&self) -> bool {
         false
+    }
+    fn has_shards(&self) -> bool {
+        self.0.has_shards.get()
     }
     fn shared_revision(&self) -> u64 {
         self.0.shared_revision.get()
