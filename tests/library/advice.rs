@@ -5,7 +5,8 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use quorate::blocking::run;
-use quorate::{AlarmKind, Builder, Engine, Error, Network};
+use quorate::env::real::env;
+use quorate::{AlarmKind, Builder, Engine, Error, Network, Server, ServerConfig, recover};
 
 use crate::Outcome;
 
@@ -146,6 +147,20 @@ fn refused_requests_and_starts_advise_methods() -> Outcome {
 
         let no_backup = builder("r1").restore(&[0_u8; 256][..]).await.unwrap_err();
         assert_advises(&no_backup, "not a Quorate backup");
+        Ok(())
+    })
+}
+
+#[test]
+fn a_server_and_a_recovery_do_not_advise_the_binary() -> Outcome {
+    let dir = tempfile::tempdir()?;
+    Builder::new("n1").data_dir(dir.path()).start_blocking()?.shutdown()?;
+    fs::write(dir.path().join("identity"), "damaged")?;
+    crate::operations::on_a_thread(move || async move {
+        let refused = Server::start_async(&env(), ServerConfig::new("n1", dir.path())).await;
+        assert_advises(&refused.unwrap_err(), "Store::replace_member");
+        let refused = recover::look(&env(), dir.path(), &mut drop);
+        assert_advises(&refused.unwrap_err(), "Recover another surviving node");
         Ok(())
     })
 }

@@ -216,7 +216,7 @@ async fn serve(
     // The password for `--unlock` may be temporary.
     let is_from_file = sources.base.get(REQUIREPASS).is_none() && !config.node.unlock;
     let password = config.password.clone().filter(|_| is_from_file);
-    let server = Server::start_audited(&env, config, audit.clone()).await;
+    let server = Server::start_in_binary(&env, config, audit.clone()).await;
     let server = server.map_err(|error| {
         let failure = if is_of_settings(&error) { Failure::Settings } else { Failure::Told };
         ended(&dir, &advice::on(&error), failure)

@@ -13,6 +13,7 @@ use std::borrow::Cow;
 use std::ops::Range;
 
 use quorate_api::{CommandId, Spec, Status};
+use quorate_node::StartError;
 
 /// The beginning of a command of the binary in a message.
 const OPENING: &str = "`quorate ";
@@ -70,8 +71,19 @@ pub(crate) fn translate_status(mut status: Status) -> Status {
     status
 }
 
+/// Adapts the advice in the fields of `error`, which `Debug` prints when `main` returns the error.
+pub(crate) fn translate_start_error(mut error: StartError) -> StartError {
+    if let StartError::Usage(text)
+    | StartError::Snapshot(text)
+    | StartError::AloneWithDamage(text) = &mut error
+    {
+        translate_in_place(text);
+    }
+    error
+}
+
 /// Adapts the advice in `message` to the library.
-pub(crate) fn translate_in_place(message: &mut String) {
+fn translate_in_place(message: &mut String) {
     let mut done = 0;
     while let Some(start) = message[done..].find(OPENING).map(|at| done + at)
         && let Some((command, _)) = message[start + 1..].split_once('`')

@@ -4,9 +4,8 @@
 use std::borrow::Cow;
 
 use quorate_api::ReplyError;
-use quorate_node::StartError;
 
-use crate::advice::{translate, translate_in_place};
+use crate::advice::translate;
 use crate::server::ServeError;
 
 /// The error of a failed operation. Use [`Error::kind`] to decide how to handle it.
@@ -143,8 +142,8 @@ impl From<quorate_api::Error> for Error {
 #[non_exhaustive]
 pub enum OpenError {
     /// The node cannot listen on its port or cannot use its data directory. No data was changed.
-    #[error("{}", translate(.0.to_string()))]
-    Serve(ServeError),
+    #[error(transparent)]
+    Serve(#[from] ServeError),
     /// The node's thread could not be created, or panicked during startup.
     #[error("can't start the node's thread: {0}")]
     Thread(std::io::Error),
@@ -175,21 +174,6 @@ pub enum OpenError {
         /// What is wrong with the backup or with the node's storage.
         reason: String,
     },
-}
-
-impl From<ServeError> for OpenError {
-    fn from(mut error: ServeError) -> Self {
-        // `Debug` prints these fields, as it does when `main` returns the error.
-        if let ServeError::Node(
-            StartError::Usage(text)
-            | StartError::Snapshot(text)
-            | StartError::AloneWithDamage(text),
-        ) = &mut error
-        {
-            translate_in_place(text);
-        }
-        Self::Serve(error)
-    }
 }
 
 /// The error returned when [`crate::Store::backup`] fails.

@@ -31,6 +31,7 @@ use quorate_resp::ConfigParameter;
 use quorate_tls::MemberCipher;
 use tokio::sync::{mpsc, oneshot, watch};
 
+use crate::advice::{translate, translate_start_error};
 use crate::audit::members;
 use crate::keep_alive::TcpKeepAliveSetting;
 use crate::listen::{self, Listen, ProtocolServers};
@@ -84,8 +85,14 @@ pub enum ServeError {
         source: io::Error,
     },
     /// The node failed to start, for example because its data directory is in use.
-    #[error(transparent)]
-    Node(#[from] StartError),
+    #[error("{}", translate(.0.to_string()))]
+    Node(StartError),
+}
+
+impl From<StartError> for ServeError {
+    fn from(error: StartError) -> Self {
+        Self::Node(error)
+    }
 }
 
 /// The lowest port that an unprivileged process can bind.
@@ -141,6 +148,7 @@ pub enum End {
 /// ```
 pub struct Server {
     env: Env,
+    host: Host,
     node: Node,
     member: NodeApiProxy,
     resp: Rc<quorate_resp::PerThreadServer>,
@@ -149,7 +157,7 @@ pub struct Server {
     addrs: Vec<String>,
     /// Counts the blocking pops of `Store` handles, for which a shutdown waits. Each pop holds a
     /// clone until its element has reached the caller or has been pushed back to its key.
-    pub(crate) library_pops: Rc<()>,
+    pub(crate) pops: Rc<()>,
     /// Sending on this channel, or dropping the sender, closes the listeners.
     listening: watch::Sender<()>,
     /// Dropping this sender stops the server's background tasks.
@@ -173,12 +181,14 @@ impl std::fmt::Debug for Server {
 /// The maximum number of HTTP requests queued for an in-process connection to the Redis server.
 const PIPES_MAX: usize = quorate_api::limits::CONNECTIONS_MAX;
 
-/// Whether the server runs in the simulator. The simulator has no HTTP clients, so the server omits
-/// the HTTP background tasks there to keep simulations fast.
+/// The kind of program that runs a server.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum SimulationMode {
-    Real,
-    Simulated,
+enum Host {
+    /// An application, whose errors advise the library's methods instead of the binary's commands.
+    Application,
+    Binary,
+    /// The simulator, which has no HTTP clients and is faster without the HTTP background tasks.
+    Simulator,
 }
 
 /// A listener's configuration, and the open listener.
@@ -294,8 +304,8 @@ impl Server {
     /// # Errors
     /// Returns a [`ServeError`] if a listener cannot be opened or the node fails to start.
     pub fn start(env: &Env, config: ServerConfig) -> Result<Self, ServeError> {
-        let (node, server) = Self::listen(env, config, Audit::default(), SimulationMode::Real)?;
-        Ok(server(Node::start(env, node)?))
+        let (node, server) = Self::listen(env, config, Audit::default(), Host::Application)?;
+        Ok(server(Node::start(env, node).map_err(translate_start_error)?))
     }
 
     /// Starts a server like [`Server::start`], but calls `start` to create the node. The simulator
@@ -309,8 +319,7 @@ impl Server {
         config: ServerConfig,
         start: impl FnOnce(Config) -> Result<Node, StartError>,
     ) -> Result<Self, ServeError> {
-        let (node, server) =
-            Self::listen(env, config, Audit::default(), SimulationMode::Simulated)?;
+        let (node, server) = Self::listen(env, config, Audit::default(), Host::Simulator)?;
         Ok(server(start(node)?))
     }
 
@@ -333,7 +342,21 @@ impl Server {
         config: ServerConfig,
         audit: Audit,
     ) -> Result<Self, ServeError> {
-        let (node, server) = Self::listen(env, config, audit, SimulationMode::Real)?;
+        let (node, server) = Self::listen(env, config, audit, Host::Application)?;
+        Ok(server(Node::start_async(env, node).await.map_err(translate_start_error)?))
+    }
+
+    /// Starts a server like [`Server::start_audited`], but its errors advise the binary's commands.
+    ///
+    /// # Errors
+    /// Fails for the same reasons as [`Server::start`].
+    #[doc(hidden)]
+    pub async fn start_in_binary(
+        env: &Env,
+        config: ServerConfig,
+        audit: Audit,
+    ) -> Result<Self, ServeError> {
+        let (node, server) = Self::listen(env, config, audit, Host::Binary)?;
         Ok(server(Node::start_async(env, node).await?))
     }
 
@@ -343,7 +366,7 @@ impl Server {
         env: &Env,
         config: ServerConfig,
         audit: Audit,
-        mode: SimulationMode,
+        host: Host,
     ) -> Result<(Config, impl FnOnce(Node) -> Self), ServeError> {
         let ServerConfig { mut node, listeners, password, connections_max, mut http_hosts } =
             config;
@@ -395,7 +418,7 @@ impl Server {
         };
         member.count_in(&protocol_servers);
         let ports = || bound.iter().chain(&for_probes);
-        if mode == SimulationMode::Real && ports().any(|(listen, _)| listen.takes(Protocol::Http)) {
+        if host != Host::Simulator && ports().any(|(listen, _)| listen.takes(Protocol::Http)) {
             tasks.extend(tasks_for_http(env, &protocol_servers, opened, mounted));
         }
         let addrs = ports().map(|(_, listener)| listener.local_addr()).collect();
@@ -411,8 +434,8 @@ impl Server {
             tasks.push(Box::pin(follow_topology(changes, Rc::clone(&resp), etcd)));
             tasks.extend(begin_audit(&env, &node, audit, start));
             let _serving = spawn_all(&env, tasks);
-            let library_pops = Rc::default();
-            Self { env, node, member, resp, http, handle, addrs, library_pops, listening, _serving }
+            let pops = Rc::default();
+            Self { env, host, node, member, resp, http, handle, addrs, pops, listening, _serving }
         };
         Ok((node, server))
     }
@@ -479,7 +502,10 @@ impl Server {
         });
         poll_fn(|cx| {
             if let Poll::Ready(reason) = living.as_mut().poll(cx) {
-                return Poll::Ready(End::Stopped(reason));
+                return Poll::Ready(End::Stopped(match self.host {
+                    Host::Application => translate(reason).into_owned(),
+                    Host::Binary | Host::Simulator => reason,
+                }));
             }
             ending.as_mut().poll(cx).map(|()| End::ShutDown)
         })

@@ -6,9 +6,18 @@ use quorate_env::net::UNIX_SCHEME;
 
 /// Describes a startup error, and names the flag that can fix it.
 pub(crate) fn on(error: &ServeError) -> String {
+    let text = text(error);
     match flag(error) {
-        Some(flag) => format!("{error} (--{flag})"),
-        None => error.to_string(),
+        Some(flag) => format!("{text} (--{flag})"),
+        None => text,
+    }
+}
+
+/// Describes a startup error with the binary's commands. `Display` names the library's methods.
+pub(crate) fn text(error: &ServeError) -> String {
+    match error {
+        ServeError::Node(error) => error.to_string(),
+        ServeError::Listen { .. } => error.to_string(),
     }
 }
 

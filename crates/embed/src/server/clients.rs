@@ -47,7 +47,7 @@ impl Server {
     /// Counts the blocking pops whose elements may still have to be pushed back to their keys.
     fn reclaiming(&self) -> usize {
         let of_relays = self.member.machine().map_or(0, quorate_shards::Machine::reclaiming);
-        self.resp.reclaiming() + of_relays + Rc::strong_count(&self.library_pops) - 1
+        self.resp.reclaiming() + of_relays + Rc::strong_count(&self.pops) - 1
     }
 
     pub(super) async fn wait_for_connections(&self) {

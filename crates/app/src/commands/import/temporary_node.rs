@@ -7,10 +7,13 @@ use std::thread::JoinHandle;
 
 use quorate::{End, Listen, Server, ServerConfig};
 use quorate_api::Status;
+use quorate_api::audit::Audit;
 use quorate_client::Login;
 use quorate_client::redis::connection::Endpoint;
 use quorate_env::mux::Protocol;
 use tokio::sync::oneshot;
+
+use crate::serve::advice;
 
 use crate::settings::secret;
 
@@ -80,8 +83,9 @@ async fn serve(
     listening: mpsc::Sender<Vec<String>>,
     shutdown: oneshot::Receiver<()>,
 ) -> Result<Status, String> {
-    let server = Server::start_async(&quorate::env::real::env(), config).await;
-    let server = server.map_err(|error| error.to_string())?;
+    let server =
+        Server::start_in_binary(&quorate::env::real::env(), config, Audit::default()).await;
+    let server = server.map_err(|error| advice::text(&error))?;
     drop(listening.send(server.addrs().to_vec()));
     let mut status = Status::default();
     let asked = async {
