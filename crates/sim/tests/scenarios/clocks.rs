@@ -6,6 +6,7 @@ use std::time::Duration;
 use quorate_sim::resp::Frame;
 use quorate_sim::world::{KillMode, Pause};
 
+use crate::healing::order;
 use crate::sim::{Sim, ok};
 
 const TWO_HOURS_MS: i64 = 7_200_000;
@@ -30,6 +31,22 @@ fn no_leader_is_elected_before_a_majority_of_wall_clocks_agrees() {
         assert_ne!(sim.leader(), Some(1), "seed {seed}");
         let Frame::Int(ttl) = sim.ask(2, &["TTL", "k"]).0 else { panic!("no number") };
         assert!(ttl > 3_000, "seed {seed}: the key was to live on, but has {ttl} s left");
+    }
+}
+
+/// Two voters cannot tell which clock is wrong, so both may lead.
+#[test]
+fn a_leader_whose_clock_is_ahead_of_the_only_other_voter_expires_no_key_early() {
+    for seed in 0..4 {
+        let mut sim = Sim::new(seed, 2);
+        assert_eq!(sim.ask(1, &["SET", "k", "v", "EX", "3600"]).0, ok());
+        let ahead = sim.leader().unwrap() % 2 + 1;
+        sim.world.jump_clock(sim.host(ahead), TWO_HOURS_MS);
+        sim.run_for(Duration::from_secs(2));
+        assert_eq!(order(&mut sim, &format!("TRANSFER n{ahead}")), ok());
+        sim.until("the node that is ahead leads", |sim| sim.leader() == Some(ahead));
+        let Frame::Int(ttl) = sim.ask(ahead, &["TTL", "k"]).0 else { panic!("no number") };
+        assert!((3_500..3_600).contains(&ttl), "seed {seed}: {ttl} s are left");
     }
 }
 

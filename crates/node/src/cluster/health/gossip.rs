@@ -216,6 +216,14 @@ impl Gossip {
         self.last_reports.get(&node).is_some_and(|last| last.report.lagging)
     }
 
+    /// Estimates the wall-clock time of each other voter that has reported recently.
+    fn other_clocks(&self, own: NodeId, voters: &[NodeId], now: Mono) -> impl Iterator<Item = u64> {
+        let others = self.last_reports.iter().filter(move |(node, last)| {
+            **node != own && voters.contains(node) && now.since(last.at) < FRESH
+        });
+        others.map(move |(_, last)| last.wall_ms_at(now))
+    }
+
     /// Compares this node's wall-clock time `wall_ms` with the other voters' clocks. The returned
     /// [`PeerClockAgreement`] indicates whether a majority confirms this node's time.
     fn classify_clock(
@@ -225,13 +233,9 @@ impl Gossip {
         now: Mono,
         wall_ms: u64,
     ) -> (ClockStatus, PeerClockAgreement) {
-        let others = self.last_reports.iter().filter(|(node, last)| {
-            **node != own && voters.contains(node) && now.since(last.at) < FRESH
-        });
         let mut near = 1;
         let mut far = 0;
-        for (_, last) in others {
-            let theirs_ms = last.wall_ms_at(now);
+        for theirs_ms in self.other_clocks(own, voters, now) {
             if theirs_ms.abs_diff(wall_ms) > CLOCK_SKEW_MS_MAX { far += 1 } else { near += 1 }
         }
         let witness = match voters.len() {
@@ -370,7 +374,15 @@ impl Gossip {
             replica.hurry_all();
         }
         if clock_status == ClockStatus::InSync {
-            replica.found_near(wall_ms, now, witness);
+            // In a tie, every voter may lead, but starts from the earliest clock. A late expiry is
+            // harmless, whereas an early expiry loses data.
+            let trusted_ms = match witness {
+                PeerClockAgreement::Contradiction => {
+                    self.other_clocks(local.identity.node, &voters, now).fold(wall_ms, u64::min)
+                }
+                PeerClockAgreement::Majority | PeerClockAgreement::Nobody => wall_ms,
+            };
+            replica.found_near(trusted_ms, now, witness);
         }
         let before = std::mem::replace(&mut self.clock_status, clock_status);
         if clock_status != before {
