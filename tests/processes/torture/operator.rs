@@ -230,6 +230,13 @@ impl OperatorThread {
             match self.ask(line, Some(&body)) {
                 AdminOutcome::Done(_) => break,
                 AdminOutcome::Refused(why) if why.contains(NO_VOTE) => refused += 1,
+                // An earlier attempt with an unknown outcome has already replaced the old member.
+                AdminOutcome::Refused(why)
+                    if why.contains(NO_MEMBER)
+                        && self.members().is_some_and(|members| members.contains_key(&name)) =>
+                {
+                    break;
+                }
                 AdminOutcome::Refused(_) | AdminOutcome::NotApplied | AdminOutcome::Unknown => {}
             }
             self.pause()?;
