@@ -616,8 +616,12 @@ fn play(seed: u64, (commands, test): (&[&str], &str), ours: &str, server: &Serve
         // fail.
         let may_fail = commands.iter().flatten().any(|word| word == b"OVERFLOW");
         // Each server removes expired keys on its own schedule.
-        let differs =
-            |it: &String| it.contains("expired ") || (may_fail && it.contains(":setbit "));
+        // Only Quorate publishes Sentinel's events, for example when a follower is slow.
+        let differs = |it: &String| {
+            it.contains("expired ")
+                || (may_fail && it.contains(":setbit "))
+                || it.starts_with(['+', '-'])
+        };
         heard_one.retain(|event| !differs(event));
         heard_two.retain(|event| !differs(event));
         // The leader first tries a transaction that contains a script or a SORT. Its writes that
