@@ -150,6 +150,9 @@ SUBSCRIPTION_BYTES = limit("subscription-bytes", "256 MiB", ONLY_RESP, "", row("
 UNDELIVERED = limit("undelivered", "64 MiB", ONLY_RESP, "MESSAGE_BYTES_MAX", row("pub/sub messages awaiting dispatch to subscribers", "64 MiB"),
                     elsewhere=("crates/node/src/clients/pubsub/tests.rs::a_message_for_which_the_queue_has_no_space_is_refused",
                                "a client can't keep a node from delivering"))
+BACKLOG = limit("backlog", "30", ONLY_RESP, "", row("pub/sub messages that another member has not acknowledged"),
+                elsewhere=("crates/sim/tests/scenarios/messages.rs::a_pause_that_outlasts_the_backlog_disconnects_the_subscriber_before_any_later_message",
+                           "a client can't pause a member"))
 MESSAGES = limit("messages", "40 MiB", ONLY_RESP, "", row("unread pub/sub messages per node"))
 
 # HTTP

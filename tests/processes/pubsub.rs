@@ -71,7 +71,9 @@ fn messages_between_nodes(engine: &[&str]) {
     assert_eq!([0, 1].map(|at| hear(&mut listeners[at])), ["two left", "two left"]);
     cluster.restart(2);
     cluster.wait_until_ready();
-    listeners[2] = listen(&cluster, 2, "news");
+    // The killed node may have acknowledged messages that it never sent.
+    wait_for_subscribers(&cluster, &[0, 1, 2], "news", 0);
+    listeners = (0..3).map(|node| listen(&cluster, node, "news")).collect();
     wait_for_subscribers(&cluster, &[0, 1, 2], "news", 3);
     cluster.tell(1, &["PUBLISH", "news", "three again"]);
     for listener in &mut listeners {
@@ -80,7 +82,7 @@ fn messages_between_nodes(engine: &[&str]) {
 }
 
 #[test]
-fn subscribers_on_all_nodes_get_messages_in_order_and_survive_a_node_failure() {
+fn subscribers_on_all_nodes_get_messages_in_order_and_are_disconnected_after_a_crash() {
     for engine in ENGINES {
         messages_between_nodes(engine);
     }

@@ -1,5 +1,5 @@
-//! Defines the pub/sub interface. Messages are delivered at most once to the current subscribers,
-//! and messages published on the same node keep their order.
+//! Defines the pub/sub interface. A subscriber receives each message once, or is cut off.
+//! Messages that are published on the same node keep their order.
 
 use std::fmt;
 use std::pin::Pin;
@@ -302,9 +302,13 @@ pub trait Subscriber {
     fn queued_bytes(&self) -> usize {
         0
     }
-    /// True if the subscriber let too many messages queue up. The subscriber then receives no
-    /// further messages.
+    /// True if the subscriber let too many messages queue up, or [has a gap](Self::has_gap). The
+    /// subscriber then receives no further messages.
     fn is_cut_off(&self) -> bool;
+    /// True if the subscriber was cut off because a message may not have reached its node.
+    fn has_gap(&self) -> bool {
+        false
+    }
     /// Wakes `waker` when a message arrives in an empty queue, or when the subscriber is cut off.
     fn wake(&self, waker: &Waker);
 }

@@ -50,6 +50,8 @@ bugs! {
     ForwardRetried,
     /// A read does not wait until everything up to its index is applied.
     ReadBeforeApplied,
+    /// A node delivers a pub/sub message although earlier messages of its sender are missing.
+    GapIgnored,
     /// Keys lose their revisions when they are restored from a snapshot.
     WatchNotRestored,
     /// Several members are promoted to voters at once, without joint consensus.

@@ -48,8 +48,8 @@ impl Store {
     /// Publishes a message to the current subscribers of `channel`, on all nodes and protocols.
     /// Returns the number of subscribers.
     ///
-    /// Delivery is at most once, and the message is not stored. A subscriber that receives the
-    /// message can read every write that completed before `publish` was called.
+    /// Each subscription receives the message once, or ends with an error. A subscriber that
+    /// receives the message can read every write that completed before `publish` was called.
     ///
     /// ```
     /// # quorate::blocking::run(async {
@@ -126,8 +126,8 @@ impl Subscription {
     ///
     /// # Errors
     /// Returns [`Error::Overloaded`] if the node cancelled the subscription because too many
-    /// messages were unread, and [`Error::Stopped`] if the node has stopped. Create a new
-    /// subscription to continue. Messages published in the meantime are lost.
+    /// messages were unread or a message may be missing, and [`Error::Stopped`] if the node has
+    /// stopped. Create a new subscription to continue. Messages published in the meantime are lost.
     pub async fn next(&mut self) -> Result<Message, Error> {
         match self.messages.recv().await {
             Some(message) => message,
@@ -195,9 +195,13 @@ pub(crate) async fn relay(
         // The subscriber lives until the application has read the channel. Otherwise the node would
         // blame the messages in the channel on other subscribers.
         drop(messages.reserve_many(ON_THE_WAY_MAX).await);
-        let reason = "the node cancelled the subscription because too many messages were \
-                      unread; subscribe again and read messages faster"
-            .into();
+        let reason = if subscriber.has_gap() {
+            "the node cancelled the subscription because messages may be missing; subscribe again"
+        } else {
+            "the node cancelled the subscription because too many messages were unread; subscribe \
+             again and read messages faster"
+        };
+        let reason = reason.into();
         // Ignore a send error, which means that the application has dropped the subscription.
         drop(messages.send(Err(Error::Overloaded { reason })).await);
     }

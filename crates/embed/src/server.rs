@@ -495,6 +495,7 @@ impl Server {
             }
             self.dismiss_clients();
             self.wait_for_connections().await;
+            self.node.flush_messages().await;
             if let Some(machine) = machine {
                 machine.close().await;
             }

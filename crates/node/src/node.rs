@@ -71,6 +71,8 @@ impl std::fmt::Debug for Node {
 
 /// The time limit for a graceful shutdown. A leader retries its leadership transfer until then.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long a graceful shutdown waits for the other members to confirm the published messages.
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 /// How often a shutdown checks whether the node is drained.
 const DRAIN_POLL_INTERVAL: Duration = Duration::from_millis(2);
 
@@ -223,6 +225,17 @@ impl Node {
                 driver.health.gossip.hand_over(&mut driver.replica);
                 driver.replica.wake();
             }
+        }
+    }
+
+    /// Stops publishing, and waits until the other members have all messages. Otherwise those
+    /// members would disconnect their subscribers.
+    pub async fn flush_messages(&self) {
+        let clock = self.with(|driver| driver.local.env.clock.clone());
+        let (deadline, mut pause) = (clock.now() + FLUSH_TIMEOUT, DRAIN_POLL_INTERVAL);
+        while !self.with(|it| it.channels.close(&it.replica)) && clock.now() < deadline {
+            clock.sleep(pause).await;
+            pause = (pause * 2).min(FLUSH_TIMEOUT / 10);
         }
     }
 

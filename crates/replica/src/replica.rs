@@ -307,6 +307,11 @@ impl Replica {
         was_spent
     }
 
+    /// True while scripts' messages wait for their entry, which this node has proposed.
+    pub fn has_unpublished(&self) -> bool {
+        self.writes.in_flight.has_messages()
+    }
+
     /// Fails all waiting commands: with `stopped` if they were certainly not proposed, otherwise
     /// with `unknown`.
     pub fn end(&mut self, reason: String, stopped: &Error, unknown: &Error) {

@@ -184,11 +184,12 @@ impl Connection {
             self.throw_away(cx, &mut budget)?;
         }
         if self.session.subscriptions.is_cut_off() {
-            stats::add(&self.server.counters.cut, 1);
-            tracing::warn!(
-                addr = %self.session.profile.addr,
-                "closed: the client reads its messages too slowly"
-            );
+            // The node logs a gap once for all subscribers.
+            if !self.session.subscriptions.has_gap() {
+                stats::add(&self.server.counters.cut, 1);
+                let addr = &self.session.profile.addr;
+                tracing::warn!(%addr, "closed: the client reads its messages too slowly");
+            }
             return Poll::Ready(Ok(()));
         }
         let may_have_more = self.add_unasked(cx);

@@ -103,9 +103,14 @@ impl Subscriptions {
         self.subscriber.as_ref().map_or(0, |subscriber| subscriber.queued_bytes())
     }
 
-    /// Returns whether the node has dropped this subscriber because too many messages queued up.
+    /// Returns whether the node has dropped this subscriber.
     pub(crate) fn is_cut_off(&self) -> bool {
         self.subscriber.as_ref().is_some_and(|subscriber| subscriber.is_cut_off())
+    }
+
+    /// Returns whether the node has dropped this subscriber because it may have missed a message.
+    pub(crate) fn has_gap(&self) -> bool {
+        self.subscriber.as_ref().is_some_and(|subscriber| subscriber.has_gap())
     }
 
     /// Wakes `waker` when the next message comes.

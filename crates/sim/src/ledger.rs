@@ -198,6 +198,11 @@ impl Record {
         matches!(self.answer, Answer::Done { .. })
     }
 
+    /// True if the request runs a Lua script.
+    pub fn is_script(&self) -> bool {
+        self.summary.starts_with("EVAL")
+    }
+
     /// The tokens in the reply.
     pub fn tokens(&self) -> &[Token] {
         if let Answer::Done { tokens, .. } = &self.answer { tokens } else { &[] }

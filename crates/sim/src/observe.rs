@@ -197,7 +197,7 @@ impl RunObserver {
     }
 
     /// Asks the process on `host` to shut down. Returns false if no process serves there.
-    pub(crate) fn terminate(&self, host: HostId) -> bool {
+    pub fn terminate(&self, host: HostId) -> bool {
         self.terminators.borrow_mut().remove(&host).is_some_and(|it| it.send(()).is_ok())
     }
 

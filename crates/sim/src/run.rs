@@ -561,7 +561,7 @@ impl<'a> Run<'a> {
             deaths: times(&|host| self.world.died_at(host)),
             installs: times(&|host| self.installs.get(&host).copied()),
             log_lost_until: if was_full { self.world.now() } else { self.election },
-            repeats_frames: happened(FaultKind::DoubleFrames),
+            last_election: self.election,
             has_relays: setup.may_have_shards(),
             written: self.world.take_written(),
         }

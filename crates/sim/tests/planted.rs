@@ -140,6 +140,7 @@ const CLIENTS: &[&str] = &["linearizable", "durable", "honest", "once", "monoton
 const fn place(bug: PlantedBug) -> BugSearch {
     let everywhere =
         BugSearch { profile: None, families: Some("none"), seeds: 150, properties: CLIENTS };
+    let pubsub = BugSearch { families: Some("pubsub"), ..everywhere };
     let versioned = BugSearch::new("versioned", 60, &["watch"]);
     let groups = BugSearch::new("groups", 40, CLIENTS);
     match bug {
@@ -202,6 +203,7 @@ const fn place(bug: PlantedBug) -> BugSearch {
         PlantedBug::DeposedLeaderForwardsFirst => {
             BugSearch { families: None, properties: &["honest", "once", "order"], ..everywhere }
         }
+        PlantedBug::GapIgnored => BugSearch { properties: &["delivered"], ..pubsub },
         PlantedBug::DoubtIgnored => BugSearch { profile: Some("doubt"), ..everywhere },
         PlantedBug::TimestampsAhead => {
             BugSearch { profile: Some("power"), properties: &["lifetime"], ..everywhere }

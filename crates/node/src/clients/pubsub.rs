@@ -1,5 +1,6 @@
-//! Cluster-wide pub/sub. Messages bypass the Raft log: the publishing node sends each message as
-//! one frame to every other member, so delivery is at most once.
+//! Cluster-wide pub/sub. Messages bypass the Raft log: the publishing node numbers each message
+//! and sends it to every other member. A member requests missing messages again, and disconnects
+//! its subscribers at a gap that remains (`docs/design/clients.md`).
 //!
 //! A *topic* is a channel, a shard channel or a pattern. Members also send each other their
 //! subscriber counts per topic, so that `PUBLISH` and `PUBSUB` can report cluster-wide numbers. A
@@ -9,17 +10,21 @@ pub(crate) mod channels;
 mod delivery;
 mod directory;
 pub(crate) mod event_buffer;
+mod feed;
+mod gaps;
 mod hub;
 mod key_events;
-mod losses;
 mod mailbox;
 mod reports;
 pub(crate) mod root_hub;
+mod route;
+mod sources;
 mod table;
 #[cfg(test)]
 mod tests;
 
 use std::task::Context;
+use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_api::channels::PubSubReply;
@@ -27,17 +32,27 @@ use quorate_api::{Message, Topic};
 use quorate_consensus::NodeId;
 use quorate_consensus::codec::put_varint;
 use quorate_consensus::peers::LinkKind;
+use quorate_env::Mono;
 use quorate_replica::Replica;
 use quorate_replica::frames::{Frame, put_topic};
 
+use self::delivery::Origin;
+use self::feed::Feed;
 use self::hub::SubscriptionUpdates;
-use self::losses::DropCounts;
+use self::root_hub::RootHub;
+use self::route::{Control, try_send};
 use crate::context::local::LocalNode;
 
+pub(crate) use self::gaps::Traffic;
 pub(crate) use self::hub::Hub;
 
-/// Published messages for a member are dropped while more than this many bytes are queued on the
-/// link to that member, because log replication uses the same link.
+/// The first cluster format in which all members number their messages.
+pub(crate) const FEED_FORMAT: u64 = 7;
+/// How long a subscriber stays connected to a node that has not joined its cluster. If the node
+/// joins sooner, its first contact with each member reveals any gap.
+const JOIN_TIME_MAX: Duration = Duration::from_secs(2);
+/// Published messages for a member wait in the backlog while more than this many bytes are queued
+/// on the link to that member, because log replication uses the same link.
 const QUEUED_BYTES_MAX: usize = 32 * 1024 * 1024;
 /// The approximate maximum size of a frame of subscriber counts.
 const COUNTS_FRAME_BYTES: usize = 256 * 1024;
@@ -77,16 +92,78 @@ impl Hub {
         }
         let response = self.send(message, &forwarder(replica));
         if matches!(response, PubSubReply::Now(Err(_))) {
-            self.count_dropped(None);
+            self.drop_script_message(replica.now());
         }
     }
 
-    /// Queues a message that another member has published for delivery to this node's subscribers.
-    pub(crate) fn published(&self, mut message: Message) {
-        if message.payload.len() < ZERO_COPY_BYTES_MIN {
-            message.payload = Bytes::copy_from_slice(&message.payload);
+    /// Disconnects the subscribers of all nodes, because a script's message cannot be delivered.
+    pub(crate) fn drop_script_message(&self, now: Mono) {
+        let state = &mut *self.0.borrow_mut();
+        if let Some(root) = &state.root {
+            return root.report_loss();
         }
-        self.enqueue_for_subscribers(message);
+        state.feed.skip(now);
+        state.disconnect(Traffic::Published, None, "a script's message was lost");
+    }
+
+    /// Handles a pub/sub frame that has arrived on the link from `hop`.
+    pub(crate) fn receive(&self, replica: &Replica, hop: NodeId, frame: Frame) {
+        match frame {
+            Frame::FeedMessage { from, to, .. } | Frame::FeedControl { from, to, .. }
+                if to != replica.node() =>
+            {
+                // A frame takes at most one detour. The two ends repair a loss.
+                let _is_sent = from == hop && try_send(replica, to, &frame);
+            }
+            Frame::FeedMessage { from, feed, number, message, .. } => {
+                let state = &mut *self.0.borrow_mut();
+                let has_space = state.has_space(Origin::Remote, &message);
+                if state.sources.accept(replica, from, (feed, number), has_space) {
+                    state.push_remote(detached(message));
+                }
+            }
+            Frame::FeedControl { from, body, .. } => {
+                let state = &mut *self.0.borrow_mut();
+                match Control::decode(body) {
+                    Ok(Control::Ack(ack)) => state.feed.on_ack(replica, from, ack),
+                    Ok(Control::Position(position)) => {
+                        let gap = state.sources.on_position(replica, from, position);
+                        state.disconnect_at(replica, gap);
+                    }
+                    Err(error) => tracing::warn!(from = from.0, %error, "malformed pub/sub frame"),
+                }
+            }
+            Frame::Publish { message } => {
+                self.enqueue([detached(message)], Traffic::Published);
+            }
+            _ => unreachable!("the caller passes only pub/sub frames"),
+        }
+    }
+
+    /// Records whether a member is too old for numbered messages.
+    pub(crate) fn set_has_old_members(&self, has_old_members: bool) {
+        self.0.borrow_mut().feed.has_old_members = has_old_members;
+    }
+
+    /// Asks the newly connected member `node` which messages this node has missed.
+    pub(crate) fn poll(&self, replica: &Replica, node: NodeId) {
+        let state = &mut *self.0.borrow_mut();
+        if state.root.is_none()
+            && !state.feed.has_old_members
+            && replica.members().get(node).is_some()
+        {
+            state.sources.poll(replica, node);
+        }
+    }
+
+    /// Rejects further messages, and announces that to the other members. Returns true once those
+    /// members have all messages. Repeat the call until then.
+    pub(crate) fn close(&self, replica: &Replica) -> bool {
+        let state = &mut *self.0.borrow_mut();
+        let is_idle = state.published.is_empty()
+            && !replica.has_unpublished()
+            && state.shard_handle.as_ref().is_none_or(RootHub::is_empty);
+        is_idle && state.feed.close(replica)
     }
 
     /// Delivers queued messages, and exchanges subscriber counts with the other members. Runs at
@@ -96,9 +173,10 @@ impl Hub {
         // Apply the other members' subscriber counts first, so that a subscription on a member is
         // counted before a later message from that member is delivered.
         let has_more = self.apply_reports()
-            | self.serve_shards(&forwarder(replica), cx.waker())
+            | self.serve_shards(replica, cx.waker())
             | self.deliver_queued(&forwarder(replica), &mut Context::from_waker(cx.waker()))
-            | self.collect_garbage();
+            | self.collect_garbage()
+            | self.0.borrow_mut().feed.send_unsent(replica);
         self.submit_jobs(&*local.env.tasks);
         let updates = self.take_updates(cx.waker());
         if has_more || self.has_full_syncs() {
@@ -114,26 +192,61 @@ impl Hub {
         });
     }
 
-    /// Restarts the full sync of subscriber counts for members that have missed updates, and logs
-    /// the number of dropped messages.
-    pub(crate) fn on_tick(&self, replica: &Replica) {
+    /// Restarts the full sync of subscriber counts for members that have missed updates, and
+    /// acknowledges, requests and expires messages.
+    pub(crate) fn on_tick(&self, local: &LocalNode, replica: &Replica) {
         self.restart_full_syncs(|node| replica.queued_bytes(node) <= QUEUED_BYTES_MAX);
-        self.log_dropped(replica.now());
+        if local.is_shard() {
+            return;
+        }
+        if local.identity.removed {
+            self.close(replica);
+        }
+        let state = &mut *self.0.borrow_mut();
+        state.now = replica.boottime();
+        state.feed.on_tick(replica);
+        if !is_member(replica) {
+            if let Some(until) = state.now.0.checked_sub(JOIN_TIME_MAX) {
+                state.disconnect(
+                    Traffic::Published,
+                    Some(Mono(until)),
+                    "this node is in no cluster",
+                );
+            }
+        } else if !state.feed.has_old_members {
+            let gap = state.sources.on_tick(replica, state.expects_published());
+            state.disconnect_at(replica, gap);
+        } else {
+            state.sources.unnumbered_at = state.now;
+        }
     }
 }
 
+fn is_member(replica: &Replica) -> bool {
+    replica.members().get(replica.node()).is_some()
+}
+
+fn millis(duration: Duration) -> u64 {
+    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
+}
+
+/// Copies a small payload out of the receive buffer.
+fn detached(mut message: Message) -> Message {
+    if message.payload.len() < ZERO_COPY_BYTES_MIN {
+        message.payload = Bytes::copy_from_slice(&message.payload);
+    }
+    message
+}
+
 /// Returns a function that forwards a published message to the other members.
-fn forwarder(replica: &Replica) -> impl Fn(&Message, &mut DropCounts) {
-    move |message, losses| {
-        let frame = Frame::Publish { message: message.clone() };
-        for node in other_members(replica) {
-            if replica.queued_bytes(node) <= QUEUED_BYTES_MAX {
-                // Delivery is at most once, so the message is not resent to an unreachable member.
-                replica.send_frame(node, LinkKind::Bulk, &frame);
-            } else {
-                losses.add(Some(node));
-            }
+fn forwarder(replica: &Replica) -> impl Fn(&Message, &mut Feed) {
+    move |message, feed| {
+        if !feed.has_old_members {
+            return feed.publish(replica, message);
         }
+        // During an upgrade from 0.6.0, a message is sent once, and may be lost.
+        let frame = Frame::Publish { message: message.clone() };
+        other_members(replica).for_each(|node| _ = try_send(replica, node, &frame));
     }
 }
 

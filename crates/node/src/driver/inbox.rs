@@ -9,6 +9,7 @@ use quorate_consensus::peers::{FrameKind, LinkKind, PeerEvent};
 use quorate_replica::FatalError;
 use quorate_replica::frames::Frame;
 
+use crate::clients::pubsub::FEED_FORMAT;
 use crate::cluster::health::disk::report::DiskReport;
 use crate::cluster::health::gossip::HealthReport;
 use crate::cluster::requests::codec::decode_request;
@@ -114,7 +115,9 @@ impl Driver {
                 }
             }
             Frame::AdminAnswer { number, answer } => self.requests.answered(number, answer),
-            Frame::Publish { message } => self.channels.published(message),
+            Frame::Publish { .. } | Frame::FeedMessage { .. } | Frame::FeedControl { .. } => {
+                self.channels.receive(&self.replica, from, frame);
+            }
             Frame::Subscriptions { is_first, counts } => {
                 self.channels.subscriptions_told(from, is_first, counts);
             }
@@ -130,12 +133,20 @@ impl Driver {
         }
     }
 
+    /// Tells pub/sub whether all members can number their messages.
+    pub(super) fn check_feed_format(&self) {
+        let is_lacking = self.membership.formats.any_lacks(&self.local, &self.replica, FEED_FORMAT);
+        self.channels.set_has_old_members(is_lacking);
+    }
+
     /// Handles a new connection to `node`, and resends information that the peer may have missed,
     /// such as the notice of its removal.
     fn link_up(&mut self, node: NodeId, link: LinkKind) {
         tracing::debug!(node = node.0, ?link, "link up");
         if link == LinkKind::Bulk {
             self.channels.meet(node);
+            self.check_feed_format();
+            self.channels.poll(&self.replica, node);
             self.replica.call_for_tickets(node);
         }
         // A member that was down needs the cluster-wide settings before it serves clients.

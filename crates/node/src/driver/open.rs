@@ -487,7 +487,7 @@ fn assemble(
     }
     let recovered = recovered.groups.get(&GROUP);
     let doubt = recovered.and_then(|group| group.doubt);
-    let (mailbox, channels) = (Mailbox::default(), Hub::new(&config.buffers));
+    let (mailbox, channels) = (Mailbox::default(), Hub::start(env, &config.buffers, identity.node));
     let log = Rc::new(RefCell::new(log));
     let start = ReplicaInit {
         id: GROUP,

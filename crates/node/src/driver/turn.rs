@@ -119,7 +119,8 @@ impl Driver {
             self.local.config.pace,
             &self.health.gossip_interval,
         );
-        self.channels.on_tick(&self.replica);
+        self.check_feed_format();
+        self.channels.on_tick(&self.local, &self.replica);
         if self.local.is_shard() {
             let is_behind =
                 self.health.isolation.catching_up.has(&self.replica, self.replica.node());
@@ -211,7 +212,7 @@ impl Driver {
             }
             NodeEffect::Installed(installed) => {
                 let (before, mark) = *installed;
-                self.channels.skip_key_events(mark.index);
+                self.channels.snapshot_installed(&self.replica, &before, mark.index);
                 self.health.isolation.members_changed();
                 self.membership.snapshot_changed_members(
                     &mut self.local,
@@ -245,6 +246,7 @@ impl Driver {
             }
             NodeEffect::Flushed(flushed) => self.events.tell_of_flush(&self.local, *flushed),
             NodeEffect::Publish(message) => self.channels.broadcast(&self.replica, message),
+            NodeEffect::MessagesLost => self.channels.drop_script_message(self.local.now()),
             NodeEffect::Note(verdict) => self.registration.save_verdict(&self.local, verdict),
             NodeEffect::Stop(why) => self.stop(why),
         }

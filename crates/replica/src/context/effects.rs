@@ -37,6 +37,8 @@ pub enum NodeEffect {
     Flushed(Box<AppliedFlush>),
     /// A script has published this Pub/Sub message, which the node must deliver.
     Publish(Message),
+    /// A snapshot has skipped entries whose scripts may have published messages.
+    MessagesLost,
     /// Save this result of the divergence check, or delete the saved result if `None`.
     Note(Option<DivergenceVerdict>),
     /// The node must stop, for this reason.

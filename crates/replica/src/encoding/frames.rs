@@ -69,8 +69,12 @@ pub enum Frame {
     Executed { number: u64, us: u64 },
     /// The response to [`Frame::AdminAsk`].
     AdminAnswer { number: u64, answer: Bytes },
-    /// A Pub/Sub message for the receiver's subscribers.
+    /// A Pub/Sub message for the receiver's subscribers, while a member runs 0.6.0.
     Publish { message: Message },
+    /// The Pub/Sub message `number` of the process `feed`. A member other than `to` relays it.
+    FeedMessage { from: NodeId, to: NodeId, feed: u64, number: u64, message: Message },
+    /// The progress in a sequence of [`Frame::FeedMessage`], encoded by the node.
+    FeedControl { from: NodeId, to: NodeId, body: Bytes },
     /// The sender's Pub/Sub subscriber counts, encoded by the node. If `is_first` is set, they
     /// replace all counts that the sender has reported before.
     Subscriptions { is_first: bool, counts: Bytes },
@@ -219,6 +223,10 @@ impl Frame {
             Self::Tickets { .. } => head(16, &[]),
             Self::UsersAsk { index } => head(17, &[index.0]),
             Self::UsersHave { index } => head(18, &[index.0]),
+            Self::FeedMessage { from, to, feed, number, .. } => {
+                head(19, &[from.0, to.0, *feed, *number]);
+            }
+            Self::FeedControl { from, to, .. } => head(20, &[from.0, to.0]),
             Self::Usage { applied, bytes, .. } => head(24, &[applied.0, *bytes]),
             Self::Ping { sent_ns } => head(25, &[*sent_ns]),
             Self::Pong { sent_ns } => head(26, &[*sent_ns]),
@@ -253,11 +261,12 @@ impl Frame {
             | Self::Health { more: rest, .. }
             | Self::Report { report: rest }
             | Self::Table { table: rest }
+            | Self::FeedControl { body: rest, .. }
             | Self::Subscriptions { counts: rest, .. } => out.extend_from_slice(rest),
             Self::AdminAsk { request: bytes, .. }
             | Self::AdminAnswer { answer: bytes, .. }
             | Self::Usage { reads: bytes, .. } => put_bytes(out, bytes),
-            Self::Publish { message } => {
+            Self::Publish { message } | Self::FeedMessage { message, .. } => {
                 put_topic(out, &message.topic);
                 out.extend_from_slice(&message.payload);
             }
@@ -309,7 +318,7 @@ impl Frame {
                 answer: reader.rest(),
             },
             12 => Self::Scrubbed { index: Index(reader.varint()?), hash: reader.varint()? },
-            13 => Self::Publish { message: read_message(&mut reader)? },
+            13 | 19 | 20 => read_about_messages(tag, &mut reader)?,
             14 => Self::Subscriptions { is_first: reader.bool()?, counts: reader.rest() },
             15 => Self::Trying { number: reader.varint()? },
             16 => Self::Tickets { message: BlockedCommandMessage::decode(&mut reader)? },
@@ -354,6 +363,19 @@ fn read_about_catching_up(tag: u8, reader: &mut WireReader) -> Result<Frame, Dec
         45 => Frame::SnapshotAsk { last: Index(reader.varint()?), bytes_max: reader.varint()? },
         other => return Err(DecodeError::Tag(other.into())),
     })
+}
+
+/// Reads a frame that contains or acknowledges Pub/Sub messages.
+fn read_about_messages(tag: u8, reader: &mut WireReader) -> Result<Frame, DecodeError> {
+    if tag == 13 {
+        return Ok(Frame::Publish { message: read_message(reader)? });
+    }
+    let (from, to) = (NodeId(reader.varint()?), NodeId(reader.varint()?));
+    if tag == 20 {
+        return Ok(Frame::FeedControl { from, to, body: reader.rest() });
+    }
+    let (feed, number) = (reader.varint()?, reader.varint()?);
+    Ok(Frame::FeedMessage { from, to, feed, number, message: read_message(reader)? })
 }
 
 fn read_message(reader: &mut WireReader) -> Result<Message, DecodeError> {
@@ -418,6 +440,7 @@ mod tests {
             Frame::Behind { text: String::new() },
             Frame::Zone { zone: "a".to_owned() },
             Frame::LeaderChosen,
+            Frame::FeedControl { from: NodeId(1), to: NodeId(2), body: Bytes::from_static(b"b") },
             Frame::SnapshotAsk { last: Index(9), bytes_max: 1 << 40 },
             Frame::Missed { node: NodeId(300) },
             Frame::TransferAsk { transfer: 1 << 60 },

@@ -411,6 +411,9 @@ impl Replica {
         self.apply_queue.judge_crowd(&mut self.local);
         self.durability.state_replaced(&self.local);
         self.local.start_engine_work();
+        if self.has_unpublished() {
+            self.local.effects.push(NodeEffect::MessagesLost);
+        }
         self.writes.in_flight.give_up(
             &mut self.local,
             "this node fell behind and caught up from a snapshot, so it does not know the result \

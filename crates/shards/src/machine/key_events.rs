@@ -77,7 +77,20 @@ impl EventFeed {
     async fn read(&mut self) {
         let mut backoff = BACKOFF_MIN;
         loop {
-            if let Some((pieces, is_local)) = self.open().await {
+            let mut opened = self.open(true).await;
+            // A member that has all events may only be unavailable for a moment.
+            if opened.is_none()
+                && backoff == BACKOFF_MAX
+                && let Some(with_gap) = self.open(false).await
+            {
+                // The shard may have recovered since the last attempt.
+                opened = self.open(true).await;
+                if opened.is_none() && self.are_events_enabled() {
+                    self.machine.root().miss_key_events();
+                }
+                opened.get_or_insert(with_gap);
+            }
+            if let Some((pieces, is_local)) = opened {
                 self.deliver(pieces, is_local).await;
                 backoff = BACKOFF_MIN;
             }
@@ -97,17 +110,16 @@ impl EventFeed {
     }
 
     /// Opens the shard's event stream, and also returns whether its source is the local member.
-    /// Prefers a member that can resume without losing events, and then the local member.
-    async fn open(&self) -> Option<(ChunkReceiver, bool)> {
-        for request in [self.request(true), self.request(false)] {
-            if let Some(pieces) = self.machine.request_local(self.shard, request.clone()).await {
-                return Some((pieces, true));
-            }
-            if self.are_events_enabled() {
-                match self.machine.request_remote(self.shard, &request).await {
-                    Ok(pieces) => return Some((pieces, false)),
-                    Err(error) => tracing::debug!(%error, ?request, "no keyspace events are heard"),
-                }
+    /// Prefers the local member. With `is_exact`, only a member that has all events qualifies.
+    async fn open(&self, is_exact: bool) -> Option<(ChunkReceiver, bool)> {
+        let request = self.request(is_exact);
+        if let Some(pieces) = self.machine.request_local(self.shard, request.clone()).await {
+            return Some((pieces, true));
+        }
+        if self.are_events_enabled() {
+            match self.machine.request_remote(self.shard, &request).await {
+                Ok(pieces) => return Some((pieces, false)),
+                Err(error) => tracing::debug!(%error, ?request, "no keyspace events are heard"),
             }
         }
         None

@@ -5,10 +5,12 @@
 //! | `honest` | A token of a refused write never appears. |
 //! | `once` | No token is stored twice, delivered twice, or both delivered and left in its queue. |
 //! | `durable` | No token of a write that was acknowledged, or whose other token appears, is lost. |
+//! | `delivered` | A subscriber receives every acknowledged message, or its connection closes. |
 //! | `order` | Logs, streams and messages keep the order of each connection. |
 //! | `replies` | No request receives an undocumented error. |
 
 mod losses;
+mod messages;
 mod order;
 #[cfg(test)]
 mod tests;
@@ -74,12 +76,10 @@ pub fn check(ledger: &RequestLog, incidents: &Incidents) -> Vec<Violation> {
     let seen: BTreeSet<Token> = readers.flat_map(Record::tokens).copied().collect();
     for (container, uses) in &containers {
         found.extend(refused_tokens(uses));
-        if container.shape == ContainerKind::Channel && incidents.repeats_frames {
-            continue;
-        }
+        found.extend(messages::check(uses));
         found.extend(duplicates(container.shape, uses));
         found.extend(losses::check(container, uses, &seen, incidents));
-        found.extend(order::check(container.shape, uses));
+        found.extend(order::check(container.shape, uses, incidents));
     }
     let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
     found.retain(|violation| {

@@ -19,9 +19,9 @@ const LET_GO: Duration = Duration::from_millis(2_500);
 
 /// A client that has sent its commands, and listens.
 #[derive(Clone, Default)]
-struct Client {
+pub(crate) struct Client {
     heard: Rc<RefCell<Vec<Frame>>>,
-    is_closed: Rc<Cell<bool>>,
+    pub(crate) is_closed: Rc<Cell<bool>>,
 }
 
 fn addr(sim: &Sim, number: u64) -> String {
@@ -29,7 +29,11 @@ fn addr(sim: &Sim, number: u64) -> String {
 }
 
 impl Client {
-    fn of(sim: &mut Sim, number: u64, commands: &'static [&'static [&'static str]]) -> Self {
+    pub(crate) fn of(
+        sim: &mut Sim,
+        number: u64,
+        commands: &'static [&'static [&'static str]],
+    ) -> Self {
         let client = Self::at_once(sim, number, commands);
         sim.run_for(Duration::from_millis(300));
         client
@@ -56,7 +60,7 @@ impl Client {
     }
 
     /// Returns the payloads of the pub/sub messages received so far.
-    fn messages(&self) -> Vec<String> {
+    pub(crate) fn messages(&self) -> Vec<String> {
         let text = |frame: &Frame| match frame {
             Frame::Array(parts) => match &parts[..] {
                 [_, _, Frame::Bulk(text)] => Some(text.clone()),

@@ -32,6 +32,7 @@ mod links;
 mod long;
 mod machines;
 mod memory;
+mod messages;
 mod moves;
 mod namespaces;
 mod older_disk;

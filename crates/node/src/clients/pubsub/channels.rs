@@ -8,7 +8,7 @@ use quorate_api::channels::{PubSubQuery, PubSubReply, SentinelEvent};
 use quorate_api::{Channels, KeyEvents, Message, Subscriber, Topic, TopicCounts, TopicKind};
 use quorate_replica::Replica;
 
-use crate::clients::pubsub::{Hub, forwarder};
+use crate::clients::pubsub::{Hub, forwarder, is_member};
 
 pub(crate) struct NodeChannels<D> {
     pub(crate) driver: Rc<RefCell<D>>,
@@ -26,12 +26,17 @@ impl<D: AsRef<Replica>> Channels for NodeChannels<D> {
     }
 
     fn send(&self, message: Message) -> PubSubReply {
-        self.hub.send(message, &forwarder(self.driver.borrow().as_ref()))
+        let driver = self.driver.borrow();
+        let replica: &Replica = driver.as_ref();
+        if !is_member(replica) {
+            return PubSubReply::Now(Err(replica.no_leader()));
+        }
+        self.hub.send(message, &forwarder(replica))
     }
 
     fn announce(&self, event: SentinelEvent, text: Bytes) {
         if self.hub.has_subscribers() {
-            self.hub.enqueue_for_subscribers(Message { topic: event.topic(), payload: text });
+            self.hub.0.borrow_mut().push_remote(Message { topic: event.topic(), payload: text });
             self.hub.0.borrow_mut().wake();
         }
     }

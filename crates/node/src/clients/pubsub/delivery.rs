@@ -21,8 +21,9 @@ use quorate_keyspace::WorkDone;
 use tokio::sync::oneshot;
 
 use super::directory::{ChargeFn, Receivers, TopicDirectory, count_reply, lookup_steps};
+use super::feed::Feed;
+use super::gaps::Traffic;
 use super::hub::{Hub, State};
-use super::losses::DropCounts;
 
 /// The work budget of one event loop iteration, in steps of about a nanosecond. Local messages,
 /// other members' messages and `PUBSUB` queries each have their own budget, so that none starves
@@ -42,7 +43,7 @@ fn budget(steps: usize) -> usize {
 }
 
 /// A callback that forwards a message published on this node to the other members.
-pub(super) type ForwardFn<'a> = &'a dyn Fn(&Message, &mut DropCounts);
+pub(super) type ForwardFn<'a> = &'a dyn Fn(&Message, &mut Feed);
 
 /// Where a message was published. Only local messages are forwarded to the other members.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -91,6 +92,12 @@ pub(super) struct Queue {
     pub(super) steps: usize,
 }
 
+impl Queue {
+    pub(super) fn is_empty(&self) -> bool {
+        self.publications.is_empty()
+    }
+}
+
 /// Runs `search` on the current thread and adds its cost to `steps`. Returns `None` if the search
 /// would exceed [`SEARCH_STEPS_MAX`].
 fn search_inline<T>(
@@ -116,7 +123,7 @@ impl State {
     }
 
     /// Returns whether the queue of `origin` and the buffer pool have space for `message`.
-    fn has_space(&mut self, origin: Origin, message: &Message) -> bool {
+    pub(super) fn has_space(&mut self, origin: Origin, message: &Message) -> bool {
         let (queued, added) = (self.queue(origin).bytes, message.weight());
         queued == 0
             || (queued + added <= MESSAGE_BYTES_MAX && self.queued.check_reply(added).is_ok())
@@ -127,6 +134,12 @@ impl State {
         let queue = self.queue(publication.origin);
         queue.bytes += charge.bytes();
         queue.publications.push_back((publication, charge));
+    }
+
+    /// Queues `message` for this node's subscribers only.
+    pub(super) fn push_remote(&mut self, message: Message) {
+        let origin = Origin::Remote;
+        self.push(Publication { message, origin, stage: Stage::New, publisher: None });
     }
 
     /// Queues `search` for the worker thread. The search is aborted if the returned receiver is
@@ -160,7 +173,7 @@ impl State {
                 Stage::New => {
                     *steps += COPY_STEPS;
                     if publication.origin == Origin::Local {
-                        forward(&publication.message, &mut self.losses);
+                        forward(&publication.message, &mut self.feed);
                     }
                     let own =
                         (publication.origin == Origin::Remote).then(|| self.directory.only_own());
@@ -263,6 +276,10 @@ impl Hub {
     /// cluster.
     pub(super) fn send(&self, message: Message, forward: ForwardFn<'_>) -> PubSubReply {
         let mut state = self.0.borrow_mut();
+        if state.feed.is_closed() {
+            let reason = "this node is shutting down".into();
+            return PubSubReply::Now(Err(Error::Stopped { reason }));
+        }
         let mut publication =
             Publication { message, origin: Origin::Local, stage: Stage::New, publisher: None };
         if state.published.publications.is_empty() {
@@ -286,14 +303,16 @@ impl Hub {
         PubSubReply::Later(Box::pin(async move { count.await.map(count_reply).map_err(stopped) }))
     }
 
-    /// Queues a message for this node's subscribers only, or drops it if the queue is full.
-    pub(super) fn enqueue_for_subscribers(&self, message: Message) {
+    /// Queues `messages` for this node's subscribers only. If the queue is full, disconnects the
+    /// subscribers for `traffic` instead.
+    pub(super) fn enqueue(&self, messages: impl IntoIterator<Item = Message>, traffic: Traffic) {
         let mut state = self.0.borrow_mut();
-        if !state.has_space(Origin::Remote, &message) {
-            return state.losses.add(None);
+        for message in messages {
+            if !state.has_space(Origin::Remote, &message) {
+                return state.disconnect(traffic, None, "messages arrive too fast to be delivered");
+            }
+            state.push_remote(message);
         }
-        let origin = Origin::Remote;
-        state.push(Publication { message, origin, stage: Stage::New, publisher: None });
     }
 
     /// Returns the pub/sub work done since the budgets were last reset, in records, the unit in

@@ -16,9 +16,9 @@ use tokio::sync::watch;
 
 use super::key_events::KeyEvent;
 
-/// How long keyspace events stay buffered. This is long enough for a reading node to detect that
-/// its source member has failed, and to resume at another member.
-const RETENTION: Duration = Duration::from_secs(10);
+/// How long keyspace events stay buffered. This is long enough for a reading node to resume after
+/// a pause, or at another member after its source has failed.
+const RETENTION: Duration = Duration::from_secs(20);
 /// The limit on buffered keyspace events for all shard members of a node together. Above the limit,
 /// a member that exceeds its equal share drops its oldest events.
 const NODE_BYTES_MAX: usize = MESSAGE_BYTES_MAX / 2;
@@ -161,7 +161,8 @@ impl EventBuffer {
         is_leader: bool,
     ) -> Option<Position> {
         let Some(since) = start.since else {
-            return (!start.is_exact || start.after >= self.complete_after).then_some(start.after);
+            let after = start.after.max(self.complete_after);
+            return (!start.is_exact || after == start.after).then_some(after);
         };
         let was_current =
             is_leader || self.current_since.is_some_and(|caught_up_at| caught_up_at <= since);

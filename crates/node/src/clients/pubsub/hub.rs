@@ -9,18 +9,20 @@ use std::task::Waker;
 use quorate_api::buffers::{Account, Charge, Consumer, Pool};
 use quorate_api::{Delivery, Error, Subscriber, Topic, TopicCounts, TopicKind};
 use quorate_consensus::NodeId;
-use quorate_env::Mono;
 use quorate_env::tasks::{Job, Lane, Tasks};
+use quorate_env::{Env, Mono};
 use quorate_replica::{PubSubQueryFn, SubscriberCounts};
 
 use super::delivery::Queue;
 use super::directory::TopicDirectory;
 use super::event_buffer::EventBuffer;
+use super::feed::Feed;
+use super::gaps::Traffic;
 use super::key_events::SubscriberDemand;
-use super::losses::DropCounts;
 use super::mailbox::{SubscriberQueue, UnreadBytes};
 use super::reports::Reports;
 use super::root_hub::RootHub;
+use super::sources::Sources;
 use super::table::Table;
 
 /// The estimated memory overhead of a subscription, excluding its channel name or pattern.
@@ -75,8 +77,10 @@ pub(super) struct State {
     full_syncs: BTreeMap<NodeId, Option<Topic>>,
     /// Members that have missed a subscriber count update because their link was full.
     out_of_sync: BTreeSet<NodeId>,
-    /// Counts dropped messages until they are logged.
-    pub(super) losses: DropCounts,
+    pub(super) feed: Feed,
+    pub(super) sources: Sources,
+    /// The boot time at the last tick.
+    pub(super) now: Mono,
     /// Set only in the root group: the handle through which this node's shard members reach this
     /// hub.
     pub(super) shard_handle: Option<RootHub>,
@@ -179,13 +183,27 @@ impl SubscriberCounts for Hub {
 
 impl Hub {
     /// Creates a hub whose messages count in `pool`.
-    pub(crate) fn new(pool: &Pool) -> Self {
+    pub(super) fn new(pool: &Pool) -> Self {
         Self(Rc::new(RefCell::new(State {
             unread: UnreadBytes(pool.account_of(Consumer::UnreadMessages)),
             queued: pool.account_of(Consumer::QueuedMessages),
             subscriptions: pool.account_of(Consumer::Subscriptions).charge(0),
             ..State::default()
         })))
+    }
+
+    /// Creates the hub of a starting process. `node` is 0 unless an earlier process was a member.
+    pub(crate) fn start(env: &Env, pool: &Pool, node: NodeId) -> Self {
+        let (hub, now, is_member) = (Self::new(pool), env.clock.boottime(), node.0 != 0);
+        let mut state = hub.0.borrow_mut();
+        state.feed = Feed::new(
+            env.rng.next_u64(),
+            is_member.then(|| env.clock.now()),
+            state.queued.charge(0),
+        );
+        (state.sources, state.now) = (Sources::new(now), now);
+        drop(state);
+        hub
     }
 
     /// Removes subscriptions of closed connections and frees obsolete tables of subscriber counts,
@@ -232,7 +250,7 @@ impl Hub {
         let mut state = self.0.borrow_mut();
         state.last_id += 1;
         let id = state.last_id;
-        let mailbox = Rc::new(SubscriberQueue::new(&state.unread));
+        let mailbox = Rc::new(SubscriberQueue::new(&state.unread, state.now));
         state.mailboxes.insert(id, Rc::clone(&mailbox));
         Box::new(LocalSubscriber { hub: self.clone(), id, mailbox, topics: BTreeSet::new() })
     }
@@ -276,16 +294,6 @@ impl Hub {
         }
     }
 
-    /// Counts a dropped message. `node` is the destination member, or `None` for this node.
-    pub(super) fn count_dropped(&self, node: Option<NodeId>) {
-        self.0.borrow_mut().losses.add(node);
-    }
-
-    /// Logs the number of dropped messages, with a rate limit.
-    pub(super) fn log_dropped(&self, now: Mono) {
-        self.0.borrow_mut().losses.log(now);
-    }
-
     /// Stops counting the subscribers of member `node`, which has become unreachable.
     pub(crate) fn miss(&self, node: NodeId) {
         self.0.borrow_mut().directory.unreachable.insert(node);
@@ -298,6 +306,13 @@ impl Hub {
         state.full_syncs.retain(|node, _| is_member(*node));
         state.out_of_sync.retain(|node| is_member(*node));
         state.reports.retain(&is_member);
+        if state.sources.retain(&is_member) {
+            state.disconnect(
+                Traffic::Published,
+                None,
+                "a member was removed while it was unreachable",
+            );
+        }
         let known = state.directory.others.keys().copied();
         let removed: Vec<_> = known.filter(|node| !is_member(*node)).collect();
         for node in removed {
@@ -351,6 +366,7 @@ impl Subscriber for LocalSubscriber {
         state.subscriptions.account().check_lasting(new.iter().map(|topic| cost(topic)).sum())?;
         for topic in new {
             state.add_subscription(topic, self.id, &self.mailbox);
+            self.mailbox.count(topic, 1);
             self.topics.insert(topic.clone());
         }
         Ok(())
@@ -362,6 +378,7 @@ impl Subscriber for LocalSubscriber {
         let mut state = self.hub.0.borrow_mut();
         for topic in &removed {
             state.remove_subscription(topic, self.id);
+            self.mailbox.count(topic, -1);
         }
         if removed.is_empty() {
             return;
@@ -385,6 +402,10 @@ impl Subscriber for LocalSubscriber {
 
     fn is_cut_off(&self) -> bool {
         self.mailbox.is_disconnected()
+    }
+
+    fn has_gap(&self) -> bool {
+        self.mailbox.has_gap()
     }
 
     fn wake(&self, waker: &Waker) {

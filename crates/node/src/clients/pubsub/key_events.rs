@@ -5,17 +5,17 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use quorate_api::{KeyEvents, Message, Topic, TopicKind, glob};
+use quorate_api::{KeyEvents, Message, Topic, TopicKind};
 use quorate_consensus::Index;
 use quorate_consensus::codec::{DecodeError, WireReader, put_bytes};
 use quorate_env::{Clock, Mono};
 use quorate_keyspace::{Change, KeyChange};
-use quorate_replica::Replica;
 use quorate_replica::effects::KeyChanges;
+use quorate_replica::{ClusterState, Replica};
 use tokio::sync::watch;
 
-use super::Hub;
 use super::event_buffer::{Position, Start};
+use super::{Hub, Traffic};
 
 /// The bit in [`KeyEvent::channels`] that selects the `__keyspace@<db>__:<key>` channel.
 const KEYSPACE_CHANNEL: u8 = 1;
@@ -81,15 +81,7 @@ type DemandSender = (Arc<dyn Clock>, watch::Sender<Option<Mono>>);
 impl SubscriberDemand {
     /// Records that `topic` has gained its first subscriber (`is_subscribed`) or lost its last one.
     pub(super) fn count(&mut self, topic: &Topic, is_subscribed: bool) {
-        const PREFIX: &[u8] = b"__key";
-        let may_match = match topic.kind {
-            TopicKind::Channel => topic.name.starts_with(PREFIX),
-            TopicKind::Pattern => {
-                glob::literal_prefix(&topic.name).iter().zip(PREFIX).all(|(a, b)| a == b)
-            }
-            TopicKind::ShardChannel => false,
-        };
-        if may_match {
+        if Traffic::KeyEvents.reaches(topic) {
             if is_subscribed {
                 self.topics += 1;
             } else {
@@ -122,13 +114,15 @@ impl Hub {
         Some((after, buffer.readers.subscribe()))
     }
 
-    /// Returns the buffered events after `after`, and the position at which they end.
-    pub(crate) fn read_events(&self, after: Position, replica: &Replica) -> (Vec<u8>, Position) {
-        let state = &mut *self.0.borrow_mut();
-        if after < state.event_buffer.complete_after {
-            state.losses.add(None);
-        }
-        state.event_buffer.read(after, replica.applied())
+    /// Returns the buffered events after `after`, and the position at which they end. Returns
+    /// `None` if some of those events are missing.
+    pub(crate) fn read_events(
+        &self,
+        after: Position,
+        replica: &Replica,
+    ) -> Option<(Vec<u8>, Position)> {
+        let buffer = &self.0.borrow().event_buffer;
+        (after >= buffer.complete_after).then(|| buffer.read(after, replica.applied()))
     }
 
     /// Delivers all events in `reader` to this node's subscribers, or none if any is malformed.
@@ -138,9 +132,7 @@ impl Hub {
             KeyEvent::read_messages(reader, &mut messages)?;
         }
         if !messages.is_empty() {
-            for message in messages {
-                self.enqueue_for_subscribers(message);
-            }
+            self.enqueue(messages, Traffic::KeyEvents);
             self.0.borrow_mut().wake();
         }
         Ok(())
@@ -156,7 +148,7 @@ impl Hub {
     }
 
     /// Delivers the keyspace events in `changed` to local subscribers, or buffers them if this
-    /// member belongs to a shard. Events that `changed` reports as missing are counted as dropped.
+    /// member belongs to a shard.
     pub(crate) fn tell_key_events(&self, changed: &KeyChanges, enabled: KeyEvents, now: Mono) {
         let channels = u8::from(enabled.has(b'K')) * KEYSPACE_CHANNEL
             + u8::from(enabled.has(b'E')) * KEYEVENT_CHANNEL;
@@ -169,23 +161,36 @@ impl Hub {
         if self.0.borrow().root.is_some() {
             self.0.borrow_mut().event_buffer.add(changed.index, now, events);
         } else if self.has_subscribers() {
-            events
-                .flat_map(KeyEvent::messages)
-                .for_each(|message| self.enqueue_for_subscribers(message));
+            self.enqueue(events.flat_map(KeyEvent::messages), Traffic::KeyEvents);
         }
-        for change in &changed.changes {
-            if let Change::Gap { events } = change {
-                for _ in 0..*events {
-                    self.count_dropped(None);
-                }
-            }
+        if changed.changes.iter().any(|change| matches!(change, Change::Gap { events: 1.. })) {
+            self.skip_key_events(changed.index, "one write has changed too many keys");
         }
     }
 
-    /// Records that a snapshot has replaced the log entries up to `index`, so this member cannot
-    /// supply their keyspace events.
-    pub(crate) fn skip_key_events(&self, index: Index) {
+    /// Records that a snapshot has replaced the entries up to `index`, and the state `before`.
+    pub(crate) fn snapshot_installed(
+        &self,
+        replica: &Replica,
+        before: &ClusterState,
+        index: Index,
+    ) {
+        // The root group of a sharded cluster has no keys.
+        let had_events = before.layout.is_none() && !replica.keyspace().key_events().is_empty();
+        if had_events || self.0.borrow().root.is_some() {
+            self.skip_key_events(index, "this node has installed a snapshot");
+        }
+    }
+
+    /// Records that this member cannot supply all keyspace events of the log entries up to `index`.
+    fn skip_key_events(&self, index: Index, cause: &str) {
         self.0.borrow_mut().event_buffer.skip_to(index);
+        self.miss_key_events(cause);
+    }
+
+    /// Disconnects the subscribers for keyspace events, because events are missing.
+    pub(crate) fn miss_key_events(&self, cause: &str) {
+        self.0.borrow().disconnect(Traffic::KeyEvents, None, cause);
     }
 
     /// Drops expired keyspace events from a shard member's buffer, and records whether the member

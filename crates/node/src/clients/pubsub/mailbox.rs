@@ -9,7 +9,10 @@ use std::task::Waker;
 
 use bytes::Bytes;
 use quorate_api::buffers::{Account, Charge};
-use quorate_api::{Delivery, Message};
+use quorate_api::{Delivery, Message, Topic};
+use quorate_env::Mono;
+
+use super::gaps::Traffic;
 
 /// The memory overhead of a message in each subscriber queue that contains it.
 const DELIVERY_BYTES: usize = 64;
@@ -84,6 +87,11 @@ pub(super) struct SubscriberQueue {
     /// Counts [`DELIVERY_BYTES`] for each queued message.
     overhead: RefCell<Charge>,
     is_disconnected: Cell<bool>,
+    has_gap: Cell<bool>,
+    /// A time no later than the subscriber's first subscription.
+    pub(super) since: Mono,
+    /// The number of subscriptions that expect each kind of [`Traffic`].
+    expecting: [Cell<usize>; Traffic::ALL.len()],
     waker: RefCell<Option<Waker>>,
 }
 
@@ -92,13 +100,16 @@ fn weight(delivery: &Delivery) -> usize {
 }
 
 impl SubscriberQueue {
-    pub(super) fn new(unread: &UnreadBytes) -> Self {
+    pub(super) fn new(unread: &UnreadBytes, since: Mono) -> Self {
         Self {
             deliveries: RefCell::default(),
             bytes: Cell::new(0),
             held: Arc::default(),
             overhead: RefCell::new(unread.0.charge(0)),
             is_disconnected: Cell::new(false),
+            has_gap: Cell::new(false),
+            since,
+            expecting: Default::default(),
             waker: RefCell::default(),
         }
     }
@@ -173,6 +184,31 @@ impl SubscriberQueue {
         self.retain(|_| false);
         self.is_disconnected.set(true);
         self.wake();
+    }
+
+    /// Disconnects the subscriber because it may have missed a message.
+    pub(super) fn disconnect_at_gap(&self) {
+        self.has_gap.set(true);
+        self.disconnect();
+    }
+
+    pub(super) fn has_gap(&self) -> bool {
+        self.has_gap.get()
+    }
+
+    /// Records that the subscriber has subscribed to `topic` (+1) or unsubscribed from it (-1).
+    pub(super) fn count(&self, topic: &Topic, change: isize) {
+        for (traffic, count) in Traffic::ALL.into_iter().zip(&self.expecting) {
+            if traffic.reaches(topic) {
+                count.update(|count| count.strict_add_signed(change));
+            }
+        }
+    }
+
+    /// Returns true if the subscriber is connected, and expects messages of the kind `traffic`.
+    pub(super) fn expects(&self, traffic: Traffic) -> bool {
+        !self.is_disconnected()
+            && self.expecting.get(traffic as usize).is_some_and(|it| it.get() > 0)
     }
 
     pub(super) fn register_waker(&self, waker: &Waker) {

@@ -14,9 +14,9 @@ use quorate_api::channels::PubSubReply;
 use quorate_api::limits::MESSAGE_BYTES_MAX;
 use quorate_replica::Replica;
 
-use super::delivery::ForwardFn;
 use super::directory::TopicDirectory;
 use super::event_buffer::EventBuffer;
+use super::forwarder;
 use super::hub::Hub;
 use crate::context::local::LocalNode;
 
@@ -36,7 +36,7 @@ pub(super) struct Shared {
     buffered_bytes: Arc<AtomicUsize>,
     messages: VecDeque<Message>,
     bytes: usize,
-    /// The number of messages that were dropped because the queue was full.
+    /// The number of messages that were dropped, for example because the queue was full.
     lost: usize,
     waker: Option<Waker>,
 }
@@ -44,6 +44,17 @@ pub(super) struct Shared {
 impl RootHub {
     pub(super) fn lock(&self) -> MutexGuard<'_, Shared> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        let shared = self.lock();
+        shared.messages.is_empty() && shared.lost == 0
+    }
+
+    /// Reports that a shard member has lost a script's message. The root group's next iteration
+    /// disconnects the subscribers.
+    pub(super) fn report_loss(&self) {
+        self.lock().lost += 1;
     }
 
     /// Queues a message for the root group's hub to publish, or drops it if the queue is full.
@@ -84,13 +95,13 @@ impl Hub {
     /// of the subscriber counts. Returns true if messages remain. Does nothing outside the root
     /// group.
     #[inline]
-    pub(super) fn serve_shards(&self, forward: ForwardFn<'_>, waker: &Waker) -> bool {
+    pub(super) fn serve_shards(&self, replica: &Replica, waker: &Waker) -> bool {
         let shard_handle = self.0.borrow().shard_handle.clone();
-        shard_handle.is_some_and(|shard_handle| self.exchange(&shard_handle, forward, waker))
+        shard_handle.is_some_and(|shard_handle| self.exchange(&shard_handle, replica, waker))
     }
 
     #[inline(never)]
-    fn exchange(&self, shard_handle: &RootHub, forward: ForwardFn<'_>, waker: &Waker) -> bool {
+    fn exchange(&self, shard_handle: &RootHub, replica: &Replica, waker: &Waker) -> bool {
         let mut shared = shard_handle.lock();
         shared.directory = self.directory();
         let count = shared.messages.len().min(ITERATION_MESSAGES_MAX);
@@ -103,13 +114,10 @@ impl Hub {
             shared.waker = Some(waker.clone());
         }
         drop(shared);
-        for _ in 0..lost {
-            self.count_dropped(None);
-        }
-        for message in taken {
-            if let PubSubReply::Now(Err(_)) = self.send(message, forward) {
-                self.count_dropped(None);
-            }
+        let is_refused =
+            |message| matches!(self.send(message, &forwarder(replica)), PubSubReply::Now(Err(_)));
+        if taken.into_iter().any(is_refused) || lost > 0 {
+            self.drop_script_message(replica.now());
         }
         has_more
     }

@@ -321,7 +321,7 @@ fn remote_messages_are_delivered_over_several_iterations() {
     let mut all: Vec<_> = (0..1000).map(|_| hub.new_subscriber()).collect();
     all.iter_mut().for_each(|one| one.subscribe(&[channel("a")]).unwrap());
     for at in 0..40 {
-        hub.enqueue_for_subscribers(message("a", at.to_string()));
+        hub.enqueue([message("a", at.to_string())], Traffic::Published);
     }
     assert!(hub.run_iteration());
     let first = received(&mut all[0]);

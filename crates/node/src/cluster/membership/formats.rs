@@ -28,6 +28,13 @@ impl MemberFormats {
         self.by_member.insert(info.node, info.formats);
     }
 
+    /// True if this node or a member is known not to support `format`.
+    pub(crate) fn any_lacks(&self, local: &LocalNode, replica: &Replica, format: u64) -> bool {
+        let others = replica.members().iter().filter_map(|(node, _)| self.by_member.get(&node));
+        replica.format() < format
+            && others.chain([&local.config.formats]).any(|formats| formats.highest < format)
+    }
+
     /// Returns the change that upgrades to the next cluster format, if all members are reachable
     /// and support it. The upgrade is irreversible, so it waits even for a briefly unreachable
     /// member.

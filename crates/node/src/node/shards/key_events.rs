@@ -28,18 +28,23 @@ fn check_current(Driver { replica, health, .. }: &Driver) -> Result<(), Error> {
     Ok(())
 }
 
+fn missing() -> Error {
+    Error::not_applied("its replica of the shard is missing some of the requested keyspace events")
+}
+
 impl EventReader {
     /// Waits for the next encoded batch of events, to be passed to [`Node::hear_key_events`]. A
     /// batch without events only reports the shard's current position.
     ///
     /// # Errors
-    /// The member has fallen behind or has stopped.
+    /// The member has fallen behind, has stopped, or no longer has the next events.
     pub async fn next(&mut self) -> Result<Bytes, Error> {
         loop {
             self.new_events.mark_unchanged();
             let (events, position, sleep) = self.node.with(|driver| {
                 check_current(driver)?;
-                let (events, position) = driver.channels.read_events(self.after, &driver.replica);
+                let (events, position) =
+                    driver.channels.read_events(self.after, &driver.replica).ok_or_else(missing)?;
                 let sleep = driver.local.env.clock.sleep(driver.replica.election_timeout());
                 Ok::<_, Error>((events, position, sleep))
             })?;
@@ -68,11 +73,7 @@ impl Node {
         let driver = self.driver.borrow();
         check_current(&driver)?;
         let (after, new_events) =
-            driver.channels.open_events(start, &driver.replica).ok_or_else(|| {
-                Error::not_applied(
-                    "its replica of the shard is missing some of the requested keyspace events",
-                )
-            })?;
+            driver.channels.open_events(start, &driver.replica).ok_or_else(missing)?;
         Ok(EventReader { node: self.clone(), new_events, after, has_started: false })
     }
 
@@ -86,6 +87,15 @@ impl Node {
         let position = Position { index: reader.varint()?, chunk: reader.varint()? };
         self.driver.borrow().channels.deliver_events(&mut reader)?;
         Ok(position)
+    }
+
+    /// Disconnects this node's subscribers for keyspace events, because no member of a shard has
+    /// all events. Call this on the root group's member.
+    pub fn miss_key_events(&self) {
+        self.driver
+            .borrow()
+            .channels
+            .miss_key_events("a shard no longer has their keyspace events");
     }
 
     /// Returns a receiver for the time since which this node has had a subscription that could

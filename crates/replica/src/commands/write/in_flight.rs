@@ -202,6 +202,11 @@ impl InFlightWrites {
         oldest
     }
 
+    /// True if a proposed entry has messages, which no other member can publish.
+    pub(crate) fn has_messages(&self) -> bool {
+        self.proposed.iter().any(|entry| !entry.messages.is_empty())
+    }
+
     /// Reports the outcome of all writes as unknown, for the given `reason`.
     pub(crate) fn give_up(&mut self, on: &mut ReplicaContext, reason: &str) {
         let unknown = Error::unknown(reason.to_owned());

@@ -397,7 +397,7 @@ impl ReplicaFixture {
                         .for_each(|it| self.line(&format!("saves the verdict {it:?}")));
                     self.replica.verdict_noted(Ok(()));
                 }
-                NodeEffect::PieceTaken(_) | NodeEffect::Flushed(_) => {}
+                NodeEffect::PieceTaken(_) | NodeEffect::Flushed(_) | NodeEffect::MessagesLost => {}
                 NodeEffect::Stop(why) => self.stop(why),
             }
             self.replica.proceed().unwrap();

@@ -7,7 +7,7 @@
 
 use std::collections::BTreeMap;
 
-use super::ContainerOps;
+use super::{ContainerOps, Incidents};
 use crate::check::violation::Violation;
 use crate::ledger::{ContainerKind, Effect, Record, Route, Token};
 
@@ -18,10 +18,16 @@ enum Scope {
     AllClients,
 }
 
-pub(super) fn check(shape: ContainerKind, uses: &ContainerOps<'_>) -> Vec<Violation> {
+pub(super) fn check(
+    shape: ContainerKind,
+    uses: &ContainerOps<'_>,
+    incidents: &Incidents,
+) -> Vec<Violation> {
     let mut found = Vec::new();
     for subscription in &uses.subscriptions {
         let puts = subscription.tokens().iter().filter_map(|token| uses.puts.get(token).copied());
+        // Only the messages of one node are ordered, and the leader sends those of scripts.
+        let puts = puts.filter(|put| !put.is_script() || put.sent.at > incidents.last_election);
         found.extend(inversion(puts.collect(), Scope::Connection));
     }
     for (search, token) in &uses.searches {

@@ -154,13 +154,27 @@ fn an_interrupted_blocking_pop_loses_a_token_only_after_an_incident() {
 }
 
 #[test]
-fn a_subscriber_may_miss_messages_but_receives_none_twice_or_out_of_order() {
+fn a_subscriber_receives_no_message_twice_or_out_of_order() {
     let (_, [a, b]) = Case::new(ContainerKind::Channel);
     for (heard, expected) in [(&[b][..], &[][..]), (&[b, a], &["order"]), (&[a, a], &["once"])] {
         let (mut case, _) = Case::new(ContainerKind::Channel);
         case.ask("c1", Effect::Put(a), done(&[]));
         case.ask("c1", Effect::Put(b), done(&[]));
         case.ask("c2", Effect::Listen, done(heard));
+        let found = check(&case.ledger, &case.incidents);
+        assert_eq!(Vec::from_iter(found.iter().map(|it| it.property)), expected);
+    }
+}
+
+#[test]
+fn a_message_that_a_later_one_of_its_connection_has_overtaken_is_reported() {
+    let (mut case, [a, b]) = Case::new(ContainerKind::Channel);
+    let listen = Request::new(&["messages"]).with(&case.container, Effect::Listen);
+    let subscription = case.ledger.send(SimTime::ZERO, Route::default(), listen);
+    case.ask("c1", Effect::Put(a), done(&[]));
+    case.ask("c1", Effect::Put(b), done(&[]));
+    for (heard, expected) in [(a, &[][..]), (b, &["delivered"])] {
+        case.ledger.answer(SimTime::ZERO, subscription, done(&[heard]));
         let found = check(&case.ledger, &case.incidents);
         assert_eq!(Vec::from_iter(found.iter().map(|it| it.property)), expected);
     }

@@ -26,9 +26,13 @@ pub(super) async fn step(session: &mut Session) -> Option<()> {
     let (tag, uses_scripts) = (session.tag(), session.one_in(4));
     let name = if uses_scripts { format!("{tag}scripted") } else { "news".to_owned() };
     let channel = Container { name: name.into(), shape: ContainerKind::Channel };
+    if session.claim(&channel.name) {
+        let (subscriber, channel) = (session.sibling(), channel.clone());
+        session.spawn(async move { subscriber.listen(&channel, None).await });
+    }
     if session.one_in(8) {
         let duration = Duration::from_millis(session.below(1_500));
-        return session.sibling().listen(&channel, duration).await;
+        return session.sibling().listen(&channel, Some(duration)).await;
     }
     for _ in 0..=session.below(3) {
         let message = publish(session, &channel);

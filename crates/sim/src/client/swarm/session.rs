@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 use std::io;
 use std::time::Duration;
 
+use quorate_api::versioned::first;
 use quorate_env::{Env, Mono};
 
 use super::quotas;
@@ -17,6 +18,8 @@ use crate::resp::{Frame, encode_request};
 const ROUND: Duration = Duration::from_secs(4);
 /// How long some connections wait for a reply, in order to see the errors that follow an outage.
 const PATIENT_LIMIT: Duration = Duration::from_secs(12);
+/// How long a subscriber waits for messages after the clients have stopped.
+const LAST_MESSAGES: Duration = Duration::from_secs(2);
 /// A session moves to another node after about this many steps.
 const STEPS_PER_CONNECTION: u64 = 20;
 /// Parts of the errors with which a command of the swarm itself fails without an effect.
@@ -42,6 +45,17 @@ struct PendingRequest {
     index: usize,
     /// The number of frames that have yet to arrive.
     frames: usize,
+}
+
+/// Collects the messages of a subscriber. Returns `None` if its connection closes before a pong.
+async fn receive_until_pong(connection: &mut Connection, tokens: &mut Vec<Token>) -> Option<()> {
+    loop {
+        let frame = connection.frame().await.ok()?;
+        if matches!(&frame, Frame::Array(parts) if parts.len() == 2) {
+            return Some(());
+        }
+        tokens.extend(Token::all_in(&frame));
+    }
 }
 
 /// One client of the swarm.
@@ -205,22 +219,43 @@ impl Session {
         self.connection = None;
     }
 
-    /// Subscribes to `channel`, and records the messages that arrive within `duration`.
-    pub(super) async fn listen(mut self, channel: &Container, duration: Duration) -> Option<()> {
+    /// Subscribes to `channel`, and records the messages that arrive within `duration`, or until
+    /// the end of the run. The recorded number is 1 if the connection was open at that end.
+    pub(super) async fn listen(
+        mut self,
+        channel: &Container,
+        duration: Option<Duration>,
+    ) -> Option<()> {
         self.ask_tokens(Request::new(&["SUBSCRIBE", &channel.name])).await?;
         let (mut connection, route) = self.connection.take()?;
         let request = Request::new(&["messages of", &channel.name]).with(channel, Effect::Listen);
         let index = self.clients.ledger.borrow_mut().send(self.clients.now.get(), route, request);
         let mut tokens = Vec::new();
-        let receive = async {
-            while let Ok(frame) = connection.frame().await {
-                tokens.extend(Token::all_in(&frame));
+        let end = async {
+            while duration.is_none() && !self.is_stopping() {
+                self.env.clock.sleep(LAST_MESSAGES / 10).await;
             }
+            self.env.clock.sleep(duration.unwrap_or(LAST_MESSAGES)).await;
         };
-        within(&self.env, duration, receive).await;
+        first(end, async { _ = receive_until_pong(&mut connection, &mut tokens).await }).await;
+        let ping = async {
+            connection.send(&[&["PING"]]).await?;
+            receive_until_pong(&mut connection, &mut tokens).await
+        };
+        let limit = duration.map_or(LAST_MESSAGES / 4, |_| Duration::ZERO);
+        let pong = within(&self.env, limit, ping).await.flatten();
+        let is_open = duration.is_none() && pong.is_some();
+        if is_open {
+            self.count("swarm: a subscriber stayed connected to the end");
+        }
         let has_messages = !tokens.is_empty();
-        self.finish(index, Answer::Done { tokens, number: None });
+        self.finish(index, Answer::Done { tokens, number: Some(is_open.into()) });
         has_messages.then(|| self.count("swarm: a subscriber received messages"))
+    }
+
+    /// Runs `task` beside this session.
+    pub(super) fn spawn(&self, task: impl Future<Output = Option<()>> + 'static) {
+        self.env.tasks.spawn(Box::pin(async { _ = task.await }));
     }
 
     /// Asks `node` for the address of the leader. Returns `None` if `node` names no other node.

@@ -1,0 +1,146 @@
+//! Carries numbered messages and their acknowledgements between members, through a third member
+//! while the direct link is down.
+
+use bytes::Bytes;
+use quorate_consensus::NodeId;
+use quorate_consensus::codec::{DecodeError, WireReader, put_varint};
+use quorate_consensus::peers::LinkKind;
+use quorate_replica::Replica;
+use quorate_replica::frames::Frame;
+
+use super::{QUEUED_BYTES_MAX, other_members};
+
+/// What the receiver of a feed wants in return for an [`Ack`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Request {
+    Nothing = 0,
+    Position = 1,
+    /// A [`Position`], followed by all messages that are not acknowledged.
+    Resend = 2,
+}
+
+/// A receiver's progress in a feed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Ack {
+    /// The ID of the feed, or 0 if the receiver knows none yet.
+    pub(super) feed: u64,
+    /// The number of the first message that is missing.
+    pub(super) next: u64,
+    /// A receiver that knows no feed yet does not want messages from before its start, because its
+    /// previous process may have delivered them.
+    pub(super) uptime_ms: u64,
+    /// Selects the relaying member. The receiver increments this after an unanswered request.
+    pub(super) detour: u64,
+    /// The receiver knows that the feed is closed, and has all its messages.
+    pub(super) is_complete: bool,
+    pub(super) request: Request,
+}
+
+/// A sender's progress in its feed, as it concerns one receiver.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Position {
+    pub(super) feed: u64,
+    /// The sender will not send any message with a lower number.
+    pub(super) first: u64,
+    /// The age of the message before `first`.
+    pub(super) skipped_age_ms: u64,
+    /// All messages with a lower number were sent before this position.
+    pub(super) sent: u64,
+    /// The age of the feed, if an earlier process of the same member may have had another feed.
+    pub(super) restart_age_ms: Option<u64>,
+    /// The total number of messages, once the feed is closed.
+    pub(super) end: Option<u64>,
+}
+
+/// The body of a [`Frame::FeedControl`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Control {
+    Ack(Ack),
+    Position(Position),
+}
+
+impl Control {
+    fn encode(self) -> Bytes {
+        let optional = |number: Option<u64>| number.map_or(0, |it| it.saturating_add(1));
+        let numbers = match self {
+            Self::Ack(Ack { feed, next, uptime_ms, detour, is_complete, request }) => {
+                [1, feed, next, uptime_ms, detour, is_complete.into(), request as u64]
+            }
+            Self::Position(Position { feed, first, skipped_age_ms, sent, restart_age_ms, end }) => {
+                [2, feed, first, skipped_age_ms, sent, optional(restart_age_ms), optional(end)]
+            }
+        };
+        let mut out = Vec::new();
+        numbers.into_iter().for_each(|number| put_varint(&mut out, number));
+        out.into()
+    }
+
+    pub(super) fn decode(bytes: Bytes) -> Result<Self, DecodeError> {
+        let mut reader = WireReader::new(bytes);
+        match reader.varint()? {
+            1 => Ok(Self::Ack(Ack {
+                feed: reader.varint()?,
+                next: reader.varint()?,
+                uptime_ms: reader.varint()?,
+                detour: reader.varint()?,
+                is_complete: reader.bool()?,
+                request: match reader.varint()? {
+                    0 => Request::Nothing,
+                    1 => Request::Position,
+                    2 => Request::Resend,
+                    tag => return Err(DecodeError::Tag(tag)),
+                },
+            })),
+            2 => Ok(Self::Position(Position {
+                feed: reader.varint()?,
+                first: reader.varint()?,
+                skipped_age_ms: reader.varint()?,
+                sent: reader.varint()?,
+                restart_age_ms: reader.varint()?.checked_sub(1),
+                end: reader.varint()?.checked_sub(1),
+            })),
+            tag => Err(DecodeError::Tag(tag)),
+        }
+    }
+
+    /// Sends this frame to the member `to`. The protocol repeats frames that are lost.
+    pub(super) fn send(self, replica: &Replica, to: NodeId, detour: u64) {
+        if let Some(hop) = next_hop(replica, to, Some(detour)) {
+            let frame = Frame::FeedControl { from: replica.node(), to, body: self.encode() };
+            replica.send_frame(hop, LinkKind::Bulk, &frame);
+        }
+    }
+}
+
+/// Returns `to` if its link is up, and otherwise the connected member that `detour` selects.
+#[inline]
+pub(super) fn next_hop(replica: &Replica, to: NodeId, detour: Option<u64>) -> Option<NodeId> {
+    if replica.has_bulk_link(to) {
+        return Some(to);
+    }
+    let connected = || other_members(replica).filter(|node| replica.has_bulk_link(*node));
+    let index = detour?.checked_rem(connected().count() as u64)?;
+    connected().nth(usize::try_from(index).ok()?)
+}
+
+/// Sends `frame` to the member `hop`, unless that link is down or congested.
+#[inline]
+pub(super) fn try_send(replica: &Replica, hop: NodeId, frame: &Frame) -> bool {
+    replica.queued_bytes(hop) <= QUEUED_BYTES_MAX && replica.send_frame(hop, LinkKind::Bulk, frame)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn acknowledgements_and_positions_come_back_as_they_were_sent() {
+        let (feed, request) = (u64::MAX, Request::Resend);
+        let ack = Ack { feed, next: 300, uptime_ms: 5, detour: 2, is_complete: true, request };
+        let (restart_age_ms, end) = (None, Some(0));
+        let position = Position { feed, first: 1, skipped_age_ms: 9, sent: 4, restart_age_ms, end };
+        for control in [Control::Ack(ack), Control::Position(position)] {
+            assert_eq!(Control::decode(control.encode()), Ok(control));
+        }
+    }
+}

@@ -1,0 +1,189 @@
+//! Tracks this node's progress in the [feed](super::feed) of each other member. It requests missing
+//! messages again, and reports the gaps that remain.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use quorate_consensus::NodeId;
+use quorate_consensus::planted::{self, PlantedBug};
+use quorate_env::Mono;
+use quorate_replica::Replica;
+
+use super::route::{Ack, Control, Position, Request};
+use super::{millis, other_members};
+
+/// How often a node with subscribers asks each member for its position, which reveals the loss of
+/// the last messages.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// The minimum interval between requests to resend, because every message behind a gap causes one.
+const RESEND_INTERVAL: Duration = Duration::from_millis(200);
+/// A member that leaves the polls unanswered for this long may have died with unsent messages.
+const SILENCE_MAX: Duration = Duration::from_secs(15);
+
+/// Messages from `member` may be missing, for subscribers that connected no later than `until`.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Gap {
+    pub(super) member: NodeId,
+    pub(super) until: Mono,
+}
+
+#[derive(Debug, Default)]
+struct Source {
+    /// The ID of the member's feed, or 0 if none is known.
+    feed: u64,
+    next: u64,
+    end: Option<u64>,
+    /// The value of `next` in the last acknowledgement.
+    acked: u64,
+    has_gap: bool,
+    requested_at: Option<Mono>,
+    resend_requested_at: Option<Mono>,
+    is_unanswered: bool,
+    detour: u64,
+    /// For how long the member has been silent. Only ticks count, so a pause of this node does not.
+    silence: Duration,
+}
+
+impl Source {
+    fn is_complete(&self) -> bool {
+        self.end.is_some_and(|end| self.next >= end)
+    }
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Sources {
+    all: BTreeMap<NodeId, Source>,
+    started_at: Mono,
+    /// The last tick at which a member was too old for feeds. An earlier restart is no gap.
+    pub(super) unnumbered_at: Mono,
+}
+
+impl Sources {
+    pub(super) fn new(now: Mono) -> Self {
+        Self { started_at: now, ..Self::default() }
+    }
+
+    fn ack(&mut self, replica: &Replica, member: NodeId, request: Request) {
+        let now = replica.now();
+        let source = self.all.entry(member).or_default();
+        source.acked = source.next;
+        if request != Request::Nothing {
+            source.detour += u64::from(std::mem::replace(&mut source.is_unanswered, true));
+            source.requested_at = Some(now);
+        }
+        let ack = Ack {
+            feed: source.feed,
+            next: source.next,
+            uptime_ms: millis(replica.boottime().since(self.started_at)),
+            detour: source.detour,
+            is_complete: source.is_complete(),
+            request,
+        };
+        Control::Ack(ack).send(replica, member, source.detour);
+    }
+
+    /// Asks `member` for its position.
+    pub(super) fn poll(&mut self, replica: &Replica, member: NodeId) {
+        self.ack(replica, member, Request::Position);
+    }
+
+    fn request_resend(&mut self, replica: &Replica, member: NodeId) {
+        let (source, now) = (self.all.entry(member).or_default(), replica.now());
+        source.has_gap =
+            source.resend_requested_at.is_some_and(|at| now.since(at) < RESEND_INTERVAL);
+        if !source.has_gap {
+            source.resend_requested_at = Some(now);
+            self.ack(replica, member, Request::Resend);
+        }
+    }
+
+    /// Returns true if the message `number` of `feed` is the next one, and must be delivered now. A
+    /// message for which this node has no space is requested again later.
+    #[inline]
+    pub(super) fn accept(
+        &mut self,
+        replica: &Replica,
+        member: NodeId,
+        (feed, number): (u64, u64),
+        has_space: bool,
+    ) -> bool {
+        let source = self.all.entry(member).or_default();
+        if feed == source.feed && number > source.next && planted::is(PlantedBug::GapIgnored) {
+            source.next = number;
+        }
+        if feed == source.feed && number == source.next && has_space {
+            source.next += 1;
+            (source.has_gap, source.silence) = (false, Duration::ZERO);
+            return true;
+        }
+        if feed != source.feed || number >= source.next {
+            self.request_resend(replica, member);
+        }
+        false
+    }
+
+    /// Handles the position of `member`, and returns the gap that it reveals.
+    pub(super) fn on_position(
+        &mut self,
+        replica: &Replica,
+        member: NodeId,
+        position: Position,
+    ) -> Option<Gap> {
+        let now = replica.boottime();
+        let ago = |age_ms| Mono(now.0.saturating_sub(Duration::from_millis(age_ms)));
+        let source = self.all.entry(member).or_default();
+        let (mut until, is_first_contact) = (None, source.feed == 0);
+        if position.feed != source.feed {
+            until = match source.feed {
+                0 => position.restart_age_ms.map(ago).filter(|at| *at > self.unnumbered_at),
+                _ => (!source.is_complete()).then_some(now),
+            };
+            *source = Source { feed: position.feed, detour: source.detour, ..Source::default() };
+        }
+        if position.first > source.next {
+            source.next = position.first;
+            // Only the first contact relies on ages, because a paused machine's clock stops.
+            until =
+                until.max(Some(ago(if is_first_contact { position.skipped_age_ms } else { 0 })));
+        }
+        source.end = position.end.or(source.end);
+        (source.is_unanswered, source.silence) = (false, Duration::ZERO);
+        if position.sent > source.next {
+            self.request_resend(replica, member);
+        } else if source.is_complete() {
+            self.ack(replica, member, Request::Nothing);
+        }
+        until.map(|until| Gap { member, until })
+    }
+
+    /// Sends the acknowledgements and requests that are due. Returns a gap if a member has been
+    /// silent for too long.
+    pub(super) fn on_tick(&mut self, replica: &Replica, has_subscribers: bool) -> Option<Gap> {
+        let (now, mut gap) = (replica.now(), None);
+        for member in other_members(replica) {
+            let source = self.all.entry(member).or_default();
+            if has_subscribers && !source.is_complete() && source.silence < SILENCE_MAX {
+                source.silence += replica.pace().tick;
+                gap = gap.or((source.silence >= SILENCE_MAX)
+                    .then_some(Gap { member, until: replica.boottime() }));
+            }
+            let is_poll_due = source.requested_at.is_none_or(|at| now.since(at) >= POLL_INTERVAL);
+            if source.has_gap {
+                self.request_resend(replica, member);
+            } else if has_subscribers && is_poll_due {
+                self.poll(replica, member);
+            } else if source.acked < source.next {
+                self.ack(replica, member, Request::Nothing);
+            }
+        }
+        gap
+    }
+
+    /// Forgets the nodes that are no longer members. Returns true if messages may be missing.
+    pub(super) fn retain(&mut self, is_member: impl Fn(NodeId) -> bool) -> bool {
+        let removed = self.all.extract_if(.., |node, _| !is_member(*node));
+        let may_miss =
+            |it: &Source| !it.is_complete() && (it.feed != 0 || it.silence >= SILENCE_MAX);
+        removed.filter(|(_, source)| may_miss(source)).count() > 0
+    }
+}

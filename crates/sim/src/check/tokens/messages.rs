@@ -1,0 +1,36 @@
+//! Checks that a subscriber misses no acknowledged message while its connection stays open.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use super::ContainerOps;
+use crate::check::violation::Violation;
+use crate::ledger::Record;
+
+/// After the faults have ended, a node needs at most this long to obtain a message or to notice its
+/// loss.
+const REPAIR_TIME: Duration = Duration::from_secs(3);
+
+pub(super) fn check(uses: &ContainerOps<'_>) -> Vec<Violation> {
+    uses.subscriptions.iter().filter_map(|subscription| missed(uses, subscription)).collect()
+}
+
+/// Finds a message that `subscription` lacks, although it has a later message of the same
+/// connection, or was still open at the end of the run.
+fn missed(uses: &ContainerOps<'_>, subscription: &Record) -> Option<Violation> {
+    let received: BTreeSet<_> = subscription.tokens().iter().collect();
+    let puts = subscription.tokens().iter().filter_map(|token| uses.puts.get(token));
+    // Different leaders send the messages of a connection's scripts.
+    let direct = puts.filter(|put| !put.is_script());
+    let last_received: BTreeMap<_, _> = direct.map(|put| (&put.route, put.sent)).collect();
+    let open_at = subscription.answered.filter(|_| subscription.answer.number() == Some(1));
+    let (token, put) = uses.puts.iter().find(|(token, put)| {
+        let is_overtaken = last_received.get(&put.route).is_some_and(|last| put.sent < *last);
+        let is_overdue = put.answered.zip(open_at).is_some_and(|(a, b)| a.at + REPAIR_TIME < b.at);
+        put.is_done()
+            && put.sent > subscription.sent
+            && !received.contains(token)
+            && (is_overtaken || is_overdue)
+    })?;
+    Some(Violation::new("delivered", format!("{token} of {put} is missing in {subscription}")))
+}

@@ -1,0 +1,144 @@
+//! Tests that a subscriber receives every acknowledged message, or is disconnected.
+
+use std::time::Duration;
+
+use quorate_sim::resp::Frame;
+use quorate_sim::world::{KillMode, Pause};
+
+use crate::failover::Client;
+use crate::sim::{Sim, ok};
+
+const SECOND: Duration = Duration::from_secs(1);
+const NEWS: &[&[&str]] = &[&["SUBSCRIBE", "news"]];
+
+/// Starts three nodes, and returns their numbers with the leader first.
+fn cluster(seed: u64) -> (Sim, [u64; 3]) {
+    let sim = Sim::new(seed, 3);
+    let leader = sim.leader().unwrap();
+    (sim, [leader, leader % 3 + 1, (leader + 1) % 3 + 1])
+}
+
+/// Publishes ten messages per second through node `number`, and adds them to `sent`.
+fn publish(sim: &mut Sim, number: u64, seconds: usize, sent: &mut Vec<String>) {
+    for _ in 0..10 * seconds {
+        let text = format!("m{}", sent.len());
+        let reply = sim.ask(number, &["PUBLISH", "news", &text]).0;
+        assert!(matches!(reply, Frame::Int(_)), "{reply:?}");
+        sent.push(text);
+        sim.run_for(SECOND / 10);
+    }
+}
+
+#[track_caller]
+fn assert_has_all(subscriber: &Client, sent: &[String]) {
+    assert_eq!((&*subscriber.messages(), subscriber.is_closed.get()), (sent, false));
+}
+
+#[test]
+fn a_pause_of_ten_seconds_costs_no_message_and_no_connection() {
+    for (seed, how) in [(1, Pause::Process), (2, Pause::Machine), (3, Pause::Sleep)] {
+        let (mut sim, [leader, paused, other]) = cluster(seed);
+        let subscribers = [paused, other].map(|number| Client::of(&mut sim, number, NEWS));
+        let mut sent = Vec::new();
+        publish(&mut sim, leader, 1, &mut sent);
+        sim.world.pause(sim.host(paused), 10 * SECOND, how);
+        publish(&mut sim, leader, 12, &mut sent);
+        sim.run_for(20 * SECOND);
+        subscribers.iter().for_each(|subscriber| assert_has_all(subscriber, &sent));
+    }
+}
+
+#[test]
+fn messages_take_a_detour_while_one_link_is_broken() {
+    for seed in 1..=4 {
+        let (mut sim, [_, sender, receiver]) = cluster(seed);
+        let (subscriber, mut sent) = (Client::of(&mut sim, receiver, NEWS), Vec::new());
+        publish(&mut sim, sender, 1, &mut sent);
+        sim.world.wire().cut(sim.host(sender), sim.host(receiver));
+        if seed % 2 == 0 {
+            sim.world.wire().cut(sim.host(receiver), sim.host(sender));
+        }
+        publish(&mut sim, sender, 40, &mut sent);
+        assert_has_all(&subscriber, &sent);
+        sim.world.wire().heal_all();
+        publish(&mut sim, sender, 3, &mut sent);
+        assert_has_all(&subscriber, &sent);
+    }
+}
+
+#[test]
+fn a_graceful_restart_of_the_publishing_node_disconnects_no_other_subscriber() {
+    let (mut sim, [_, sender, receiver]) = cluster(1);
+    let (subscriber, mut sent) = (Client::of(&mut sim, receiver, NEWS), Vec::new());
+    publish(&mut sim, sender, 1, &mut sent);
+    let host = sim.host(sender);
+    sim.cluster.watch().terminate(host);
+    sim.until("the node has stopped", |sim| !sim.world.is_up(host));
+    sim.run_for(20 * SECOND);
+    sim.start(sender);
+    sim.run_for(2 * SECOND);
+    publish(&mut sim, sender, 1, &mut sent);
+    assert_has_all(&subscriber, &sent);
+}
+
+#[test]
+fn a_subscriber_is_disconnected_if_a_node_dies_with_an_unsent_message() {
+    for restarts in [false, true] {
+        let (mut sim, [leader, sender, receiver]) = cluster(1);
+        let subscriber = Client::of(&mut sim, receiver, NEWS);
+        let sentinel = Client::of(&mut sim, receiver, &[&["SUBSCRIBE", "+switch-master"]]);
+        [leader, receiver].into_iter().for_each(|other| sim.cut_both_ways(sender, other));
+        assert_eq!(sim.ask(sender, &["PUBLISH", "news", "lost"]).0, Frame::Int(1));
+        sim.stop(sender, KillMode::Power);
+        sim.world.wire().heal_all();
+        if restarts {
+            sim.start(sender);
+        }
+        sim.run_for(if restarts { 8 * SECOND } else { 16 * SECOND });
+        assert_eq!((subscriber.is_closed.get(), sentinel.is_closed.get()), (true, false));
+        let (subscriber, mut sent) = (Client::of(&mut sim, receiver, NEWS), Vec::new());
+        publish(&mut sim, leader, 20, &mut sent);
+        assert_has_all(&subscriber, &sent);
+    }
+}
+
+#[test]
+fn a_pause_that_outlasts_the_backlog_disconnects_the_subscriber_before_any_later_message() {
+    let (mut sim, [leader, paused, _]) = cluster(1);
+    let (subscriber, mut sent) = (Client::of(&mut sim, paused, NEWS), Vec::new());
+    sim.world.pause(sim.host(paused), 50 * SECOND, Pause::Machine);
+    publish(&mut sim, leader, 55, &mut sent);
+    assert!(subscriber.is_closed.get() && sent.starts_with(&subscriber.messages()));
+}
+
+#[test]
+fn a_restarted_node_replays_no_message_from_before_its_start() {
+    let (mut sim, [leader, restarted, _]) = cluster(1);
+    sim.stop(restarted, KillMode::Process);
+    publish(&mut sim, leader, 3, &mut Vec::new());
+    sim.start(restarted);
+    sim.run_for(Duration::from_millis(200));
+    let (subscriber, mut sent) = (Client::of(&mut sim, restarted, NEWS), Vec::new());
+    publish(&mut sim, leader, 3, &mut sent);
+    assert_has_all(&subscriber, &sent);
+}
+
+#[test]
+fn a_snapshot_disconnects_only_the_subscribers_for_keyspace_events() {
+    let small_log = |_: &_, config: &mut quorate_node::Config| {
+        (config.snapshot_log_bytes, config.entries_kept) = (4096, 8);
+    };
+    let mut sim = Sim::with(1, 3, |_| (), small_log, |_| ());
+    let leader = sim.leader().unwrap();
+    let behind = leader % 3 + 1;
+    assert_eq!(sim.ask(leader, &["CONFIG", "SET", "notify-keyspace-events", "E$"]).0, ok());
+    let events = Client::of(&mut sim, behind, &[&["SUBSCRIBE", "__keyevent@0__:set"]]);
+    let news = Client::of(&mut sim, behind, NEWS);
+    sim.world.pause(sim.host(behind), 12 * SECOND, Pause::Machine);
+    for key in 0..550 {
+        assert_eq!(sim.ask(leader, &["SET", &key.to_string(), &"v".repeat(2000)]).0, ok());
+        sim.run_for(SECOND / 50);
+    }
+    sim.run_for(5 * SECOND);
+    assert_eq!((events.is_closed.get(), news.is_closed.get()), (true, false));
+}
