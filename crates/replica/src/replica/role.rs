@@ -122,17 +122,15 @@ impl Replica {
     fn step_down(&mut self, leader: Leader) {
         let Leader { term: _, next_entry, mut inbound, mut blocked, relayed: _ } = leader;
         let Self { local: on, writes, .. } = self;
-        if planted::is(PlantedBug::DeposedLeaderForwardsFirst)
-            && let Role::Follower(follower) = &self.role
-        {
-            writes.forward(on, follower.leader, follower.term);
-        }
+        let is_planted = planted::is(PlantedBug::DeposedLeaderForwardsFirst);
+        let overtaking = Vec::from_iter(std::iter::from_fn(|| is_planted.then(|| writes.pop())?));
         if planted::is(PlantedBug::LostLeadIsNotApplied) {
             for entry in writes.in_flight.take_unproven(|_| false).proposed {
                 on.fail_batch(entry.batch, &Error::not_applied("leadership moved to another node"));
             }
         }
         next_entry.abandon(on, &mut LeaderQueue::new(writes, &mut inbound), &mut blocked);
+        overtaking.into_iter().rev().for_each(|batch| writes.restore(batch));
         refuse(on, inbound.take_all(), ForwardRefusal::NotLeader);
         self.blocked.stop_leading(on, blocked);
         on.timestamp_wanted_ms = 0;
