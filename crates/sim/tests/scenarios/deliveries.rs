@@ -28,6 +28,8 @@ const WORKERS_PER_NODE: u64 = 3;
 const SECOND: Duration = Duration::from_secs(1);
 /// The maximum time for committing a pop that a node forwarded just before it died.
 const COMMIT_TIME_MAX: Duration = Duration::from_millis(20);
+/// How long a leader delays an entry for a node that does not confirm its blocked client.
+const PROBE_WAIT: Duration = Duration::from_millis(50);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Fault {
@@ -52,6 +54,8 @@ struct Run {
     /// When each worker sent its latest pop, by node and worker. A worker that has stopped is
     /// absent.
     pops: RefCell<BTreeMap<(u64, u64), SimTime>>,
+    /// The longest time that a push has recently taken.
+    slowest_push: Cell<Duration>,
     is_over: Cell<bool>,
 }
 
@@ -62,6 +66,7 @@ async fn produce(env: Env, addr: String, node: u64, run: Rc<Run>) {
         let queue = run.keys[usize::from(env.rng.below(2) == 1)];
         run.queues.borrow_mut().sent_at.insert(element.clone(), run.now.get());
         run.queues.borrow_mut().pushed.insert(element.clone(), PushOutcome::Unknown);
+        let sent_at = run.now.get();
         let pushed = match connection.ask(&["RPUSH", queue, &element]).await {
             Some(Frame::Int(_)) => PushOutcome::Done,
             Some(frame) if is_not_applied(&frame) => PushOutcome::Refused,
@@ -72,6 +77,7 @@ async fn produce(env: Env, addr: String, node: u64, run: Rc<Run>) {
                 PushOutcome::Unknown
             }
         };
+        run.slowest_push.update(|slowest| slowest.max(run.now.get() - sent_at));
         run.queues.borrow_mut().pushed.insert(element, pushed);
         env.clock.sleep(Duration::from_millis(env.rng.below(40))).await;
     }
@@ -172,7 +178,9 @@ fn stall_majority(sim: &mut Sim, duration: Duration) {
 }
 
 fn inject(sim: &mut Sim, run: &Run, hits_leader: bool) {
-    sim.run_for(SECOND);
+    sim.run_for(SECOND * 3 / 4);
+    run.slowest_push.take();
+    sim.run_for(SECOND / 4);
     sim.until("one leads", |sim| sim.leader().is_some());
     let leader = sim.leader().unwrap();
     let victim = if hits_leader { leader } else { leader % 3 + 1 };
@@ -188,7 +196,10 @@ fn inject(sim: &mut Sim, run: &Run, hits_leader: bool) {
         }
         Fault::Killed | Fault::SilentDeath | Fault::Growth => {
             for (_, sent_at) in run.pops.borrow().range((victim, 0)..(victim + 1, 0)) {
-                let death = sim.world.now().max(*sent_at + COMMIT_TIME_MAX);
+                // The node's last pop or confirmation waits for the leader's next entry, as a push
+                // does, and for one unanswered probe. Later pushes can join that entry.
+                let processed_at = sim.world.now() + run.slowest_push.get() + PROBE_WAIT;
+                let death = processed_at.max(*sent_at + COMMIT_TIME_MAX);
                 run.queues.borrow_mut().interrupted_at.push(death);
             }
             if run.fault == Fault::SilentDeath {
@@ -210,8 +221,9 @@ fn play(seed: u64, engine: EngineKind, shards: u16, fault: Fault) -> Vec<Violati
         false => Sim::of_three(seed, engine, shards, |_, _| ()),
     };
     let keys = ["first", if shards == 0 && !grows { "second" } else { "{first}second" }];
-    let (queues, pops, is_over) = Default::default();
-    let run = Rc::new(Run { fault, keys, now: sim.world.clock(), queues, pops, is_over });
+    let (queues, pops, slowest_push, is_over) = Default::default();
+    let run =
+        Rc::new(Run { fault, keys, now: sim.world.clock(), queues, pops, slowest_push, is_over });
     sim.look_at("first");
     for node in 1..=3 {
         start(&mut sim, node, |env, addr| produce(env, addr, node, Rc::clone(&run)));

@@ -340,7 +340,9 @@ fn three_machines_become_six_with_one_more_shard_and_three_again() {
     load.until_at_rest(sim, 3);
     assert_eq!(load.order(sim, 5, "GROW 4"), ok());
     load.until_at_rest(sim, 4);
-    assert!(layout(sim).placement[3].iter().any(|name| name.as_str() > "n3"), "{:?}", layout(sim));
+    // The new shard stays on its parent's nodes, which may be the first three.
+    let placement = layout(sim).placement;
+    assert!(placement.iter().flatten().any(|name| name.as_str() > "n3"), "{placement:?}");
     for number in 4..=6 {
         assert_eq!(load.order(sim, 1, &format!("LEAVE n{number}")), ok());
         load.until(sim, "it ends", |sim| !sim.world.is_up(sim.host(number)));

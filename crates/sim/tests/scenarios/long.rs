@@ -197,7 +197,10 @@ fn read_from_a_slow_disk(latency: Duration) -> Vec<(Frame, Duration)> {
         spec.engine = EngineKind::Disk;
         spec.env.tasks = Arc::new(SlowDisk(spec.env.clone(), latency));
     };
-    let mut sim = Sim::with(1, 3, look, |_, _| (), |_| ());
+    let without_scrubs = |_: &_, config: &mut Config| {
+        config.scrub_every = Duration::from_hours(24);
+    };
+    let mut sim = Sim::with(1, 3, look, without_scrubs, |_| ());
     let leader = sim.leader().unwrap();
     let follower = leader % 3 + 1;
     let keys = Vec::from_iter((0..24).map(|n| format!("far{n}")));
@@ -208,6 +211,9 @@ fn read_from_a_slow_disk(latency: Duration) -> Vec<(Frame, Duration)> {
     while sim.status(follower).engine_flushes < flushes + 2 {
         assert_eq!(sim.ask(leader, &["SET", "k1", "old"]).0, ok());
     }
+    // Reads wait longer for an entry that needs the slow disk, such as the first housekeeping.
+    sim.run_for(2 * latency);
+    sim.until("no entry waits", |sim| sim.status(follower).applied == sim.status(leader).commit);
     let reads = Vec::from_iter(keys.iter().map(|key| {
         sim.run_for(Duration::from_millis(30));
         sim.begin(follower, &[&["GET", key]])

@@ -98,7 +98,12 @@ fn data_that_expires_during_a_long_entry_is_not_returned() {
     ];
     let (mut sim, _, follower) = during_a_long_entry(EngineKind::Memory, &before);
     sim.run_for(TAKES / 4);
-    let asked = ["a", "h", "b"].map(|key| sim.begin(follower, &[&["EXISTS", key]]));
+    // As in Redis, the hash itself exists until its expired field is removed.
+    let reads: [&[&str]; 3] = [&["EXISTS", "a"], &["HEXISTS", "h", "f"], &["EXISTS", "b"]];
+    let asked = reads.map(|read| {
+        sim.run_for(SOON / 5);
+        sim.begin(follower, &[read])
+    });
     let [a, h, b] = asked.map(|asked| sim.answers(asked).remove(0));
     assert_eq!([a.0, h.0, b.0], [0, 0, 1].map(Frame::Int));
     assert!(b.1 < SOON, "housekeeping holds back other keys, too");
