@@ -176,6 +176,7 @@ fn a_dashboard_session_is_forwarded_only_if_every_member_can_verify_it() {
                 recipe.variables = vec![("QUORATE_TEST_FORMATS".to_owned(), formats.to_owned())];
             });
         }
+        cluster.wait_until_ready();
         cluster.tell(0, &["ACL", "SETUSER", "ann", "on", ">pw", "~*", "&*", "+@all"]);
         let (addr, body) = (cluster.addr(0), br#"{"user":"ann","password":"pw"}"#);
         let json = [("content-type", "application/json")];

@@ -10,7 +10,7 @@ use std::thread;
 use crate::client::command;
 use crate::cluster::Cluster;
 use crate::patience::{LONG, until};
-use crate::quorate::done;
+use crate::quorate::{done, run};
 use crate::seed::Random;
 
 const LOADERS: usize = 6;
@@ -130,7 +130,17 @@ fn split_under_load(cluster: &Cluster) {
                 ["--key", &counter]
             };
             let addr = &addrs[random.below(addrs.len())];
-            done(&["shard", "split", keys[0], keys[1], "--watch", "1ms", "--addr", addr]);
+            // On a busy host, a saturated node can take seconds to accept a connection. The
+            // command then changes nothing, and advises a retry.
+            until("every member can be watched", 4 * LONG, || {
+                let ended =
+                    run(&["shard", "split", keys[0], keys[1], "--watch", "1ms", "--addr", addr]);
+                if ended.err.contains("could not be watched") {
+                    return Err(ended.err);
+                }
+                assert_eq!(ended.code, Some(0), "{ended:?}");
+                Ok(())
+            });
             wait_for(random.below(ROUNDS_PER_PHASE / 4));
         }
         wait_for(ROUNDS_PER_PHASE);
