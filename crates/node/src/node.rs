@@ -228,7 +228,7 @@ impl Node {
         }
     }
 
-    /// Stops publishing, and waits until the other members have all messages. Otherwise those
+    /// Waits until the other members know that they have all published messages. Otherwise those
     /// members would disconnect their subscribers.
     pub async fn flush_messages(&self) {
         let clock = self.with(|driver| driver.local.env.clock.clone());

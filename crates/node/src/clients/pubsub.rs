@@ -156,7 +156,7 @@ impl Hub {
         }
     }
 
-    /// Rejects further messages, and announces that to the other members. Returns true once those
+    /// Announces to the other members that this process is about to end. Returns true once those
     /// members have all messages. Repeat the call until then.
     pub(crate) fn close(&self, replica: &Replica) -> bool {
         let state = &mut *self.0.borrow_mut();

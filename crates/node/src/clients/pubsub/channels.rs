@@ -8,7 +8,7 @@ use quorate_api::channels::{PubSubQuery, PubSubReply, SentinelEvent};
 use quorate_api::{Channels, KeyEvents, Message, Subscriber, Topic, TopicCounts, TopicKind};
 use quorate_replica::Replica;
 
-use crate::clients::pubsub::{Hub, forwarder, is_member};
+use crate::clients::pubsub::{Hub, forwarder};
 
 pub(crate) struct NodeChannels<D> {
     pub(crate) driver: Rc<RefCell<D>>,
@@ -28,7 +28,8 @@ impl<D: AsRef<Replica>> Channels for NodeChannels<D> {
     fn send(&self, message: Message) -> PubSubReply {
         let driver = self.driver.borrow();
         let replica: &Replica = driver.as_ref();
-        if !is_member(replica) {
+        // Other nodes must not refuse, because the message may follow a committed transaction.
+        if replica.members().is_empty() {
             return PubSubReply::Now(Err(replica.no_leader()));
         }
         self.hub.send(message, &forwarder(replica))

@@ -276,10 +276,6 @@ impl Hub {
     /// cluster.
     pub(super) fn send(&self, message: Message, forward: ForwardFn<'_>) -> PubSubReply {
         let mut state = self.0.borrow_mut();
-        if state.feed.is_closed() {
-            let reason = "this node is shutting down".into();
-            return PubSubReply::Now(Err(Error::Stopped { reason }));
-        }
         let mut publication =
             Publication { message, origin: Origin::Local, stage: Stage::New, publisher: None };
         if state.published.publications.is_empty() {

@@ -77,15 +77,14 @@ impl Feed {
         self.backlog.get(usize::try_from(number.checked_sub(self.first)?).ok()?)
     }
 
-    pub(super) fn is_closed(&self) -> bool {
-        self.is_closed
-    }
-
     /// Appends `message`, and sends it to the other members.
     pub(super) fn publish(&mut self, replica: &Replica, message: &Message) {
         if other_members(replica).next().is_none() {
             // A node that is about to join may already have subscribers.
             return self.skip(replica.now());
+        }
+        if self.is_closed {
+            self.forget_acks();
         }
         self.backlog.push_back((message.clone(), replica.now()));
         self.charge.set(self.charge.bytes() + message.weight());
@@ -102,6 +101,11 @@ impl Feed {
     pub(super) fn skip(&mut self, now: Mono) {
         self.drop_while(|_, _| true);
         (self.first, self.dropped_at) = (self.first + 1, now);
+        self.forget_acks();
+    }
+
+    /// Makes [`Feed::close`] wait for new confirmations, because the end of the feed has moved.
+    fn forget_acks(&mut self) {
         self.receivers.values_mut().for_each(|receiver| receiver.last_ack = None);
     }
 

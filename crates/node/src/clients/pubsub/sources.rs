@@ -112,6 +112,8 @@ impl Sources {
             source.next = number;
         }
         if feed == source.feed && number == source.next && has_space {
+            // A transaction that was in progress can publish after the announced end.
+            source.end.take_if(|end| number >= *end);
             source.next += 1;
             (source.has_gap, source.silence) = (false, Duration::ZERO);
             return true;

@@ -398,7 +398,7 @@ fn a_long_search_runs_on_a_worker_and_later_messages_wait_behind_it() {
         let quick = Message { topic: topic(TopicKind::ShardChannel, "quick"), payload: "2".into() };
         let first = hub.start_publish(message(&name, "1"));
         let second = hub.start_publish(quick);
-        hub.enqueue_for_subscribers(message(&name, "3"));
+        hub.enqueue([message(&name, "3")], Traffic::Published);
         assert!(
             !hub.run_iteration() && received(&mut one).is_empty(),
             "nothing is done without the lane"
