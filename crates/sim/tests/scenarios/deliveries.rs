@@ -64,9 +64,9 @@ async fn produce(env: Env, addr: String, node: u64, run: Rc<Run>) {
     for number in (0..).take_while(|_| !run.is_over.get()) {
         let element = format!("{node}.{number}");
         let queue = run.keys[usize::from(env.rng.below(2) == 1)];
-        run.queues.borrow_mut().sent_at.insert(element.clone(), run.now.get());
-        run.queues.borrow_mut().pushed.insert(element.clone(), PushOutcome::Unknown);
         let sent_at = run.now.get();
+        run.queues.borrow_mut().sent_at.insert(element.clone(), sent_at);
+        run.queues.borrow_mut().pushed.insert(element.clone(), PushOutcome::Unknown);
         let pushed = match connection.ask(&["RPUSH", queue, &element]).await {
             Some(Frame::Int(_)) => PushOutcome::Done,
             Some(frame) if is_not_applied(&frame) => PushOutcome::Refused,

@@ -2,6 +2,7 @@
 //! Clients stay connected through the router, and must see no errors while the cluster grows.
 
 use std::cell::RefCell;
+use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -341,7 +342,8 @@ fn three_machines_become_six_with_one_more_shard_and_three_again() {
     assert_eq!(load.order(sim, 5, "GROW 4"), ok());
     load.until_at_rest(sim, 4);
     // The new shard stays on its parent's nodes, which may be the first three.
-    let placement = layout(sim).placement;
+    let placement = Vec::from_iter(layout(sim).placement.into_iter().map(BTreeSet::from_iter));
+    assert!(placement[..3].contains(&placement[3]), "{placement:?}");
     assert!(placement.iter().flatten().any(|name| name.as_str() > "n3"), "{placement:?}");
     for number in 4..=6 {
         assert_eq!(load.order(sim, 1, &format!("LEAVE n{number}")), ok());

@@ -106,7 +106,7 @@ fn data_that_expires_during_a_long_entry_is_not_returned() {
     });
     let [a, h, b] = asked.map(|asked| sim.answers(asked).remove(0));
     assert_eq!([a.0, h.0, b.0], [0, 0, 1].map(Frame::Int));
-    assert!(b.1 < SOON, "housekeeping holds back other keys, too");
+    assert!(b.1 < SOON, "a key without a TTL has waited too");
 }
 
 #[test]
