@@ -156,12 +156,11 @@ def a_transaction_of_large_values(t: Trial, size: int) -> None:
     assert t.ask("DBSIZE") == len(parts)
 
 
-@stated.TRANSACTION_BYTES.case("a transaction can have at most")
+@stated.TRANSACTION_ARGUMENTS.case("a transaction can have at most", step=2)
 def a_transaction_of_millions_of_arguments(t: Trial, size: int) -> None:
-    def delete(part: int) -> bytes:
-        count, rest = divmod(part - 3 - ARGUMENT_BYTES, 1 + ARGUMENT_BYTES)
-        return b"*%d\r\n$3\r\nDEL\r\n" % (count + 1) + b"$1\r\nk\r\n" * (count - 1) + b"$%d\r\n%s\r\n" % (1 + rest, b"k" * (1 + rest))
-    parts = pieces(size, 64 * KIB)
+    def delete(count: int) -> bytes:
+        return b"*%d\r\n$3\r\nDEL\r\n" % count + b"$1\r\nk\r\n" * (count - 1)
+    parts = pieces(size, 8 * KIB)
     assert t.link.exchange(b"MULTI\r\n" + b"".join(map(delete, parts)) + b"EXEC\r\n", len(parts) + 2)[-1] == [0] * len(parts)
 
 

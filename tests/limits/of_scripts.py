@@ -1,7 +1,7 @@
 """Cases for the limits of scripts, functions and users."""
 
 from . import stated
-from .limit import KIB, RESP
+from .limit import KIB, MIB, RESP
 from .trial import Trial, chunks, names, pieces
 
 TOO_MUCH = "[Nn]othing was changed"
@@ -11,32 +11,26 @@ SPARE = 96 * KIB
 LIBRARY_BYTES = 2 * 256
 
 
-def repeat(t: Trial, step: str, count: int, length: int, result: str = "#r") -> object:
-    """Runs `step` with the number `i`, a string `v` of `length` bytes, and the table `r`."""
-    return t.ask("EVAL", f"local v, r = string.rep('v', {length}), {{}} for i = 1, {count} do r[i] = {step} end return {result}", 0)
+def overwrite(size: int) -> str:
+    """Returns Lua code that writes about `size` bytes, of which only a 64th stays stored."""
+    return f"local w = string.rep('w', {-(-size // 64)}) for i = 1, 64 do redis.call('SET', 'k', w) end"
 
 
-@stated.SCRIPT.case(TOO_MUCH, slack=SPARE, far=4)
+@stated.SCRIPT.case(TOO_MUCH, slack=SPARE, far=2)
 def a_script_that_writes_large_values(t: Trial, size: int) -> None:
-    assert repeat(t, "redis.call('SET', i, v)", 48, -(-size // 48)) == 48 == t.ask("DBSIZE")
+    assert t.ask("EVAL", f"{overwrite(size)} return redis.call('STRLEN', 'k')", 0) == -(-size // 64)
 
 
-@stated.SCRIPT.case(TOO_MUCH, [RESP], slack=SPARE, step=256)
-def a_script_that_writes_small_values(t: Trial, size: int) -> None:
-    # In the entry, each of these writes has 16 bytes besides its value.
-    count = size // 256
-    assert repeat(t, "redis.call('SET', 100000 + i, v).ok", count, 239) == count == t.ask("DBSIZE")
-
-
-@stated.SCRIPT.case(TOO_MUCH, slack=SPARE, far=4)
+@stated.SCRIPT.case(TOO_MUCH, [RESP], slack=SPARE)
 def a_script_with_a_large_reply(t: Trial, size: int) -> None:
-    length = -(-size // 48)
-    assert repeat(t, "v", 48, length, "r") == [b"v" * length] * 48
+    script = f"{overwrite(size - 64 * MIB)} local v, r = string.rep('v', {MIB}), {{}} for i = 1, 64 do r[i] = v end return r"
+    assert t.ask("EVAL", script, 0) == [b"v" * MIB] * 64
 
 
-@stated.SCRIPT.case(TOO_MUCH, [RESP], slack=SPARE, far=4)
+@stated.SCRIPT.case(TOO_MUCH, [RESP], slack=SPARE)
 def a_script_that_publishes(t: Trial, size: int) -> None:
-    assert repeat(t, "redis.call('PUBLISH', 'c', v)", 48, -(-size // 48)) == 48
+    script = f"{overwrite(size - 16 * MIB)} local v = string.rep('v', {MIB}) for i = 1, 16 do redis.call('PUBLISH', 'c', v) end return 1"
+    assert t.ask("EVAL", script, 0) == 1
 
 
 # The entry contains a few additional commands, such as the one that stores the script.

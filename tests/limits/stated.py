@@ -38,7 +38,8 @@ SEARCHES = limit("searches", "1,024", COMMANDS, "",
                  row("arguments of `INFO`, `LATENCY`, `CONFIG GET`, `CLIENT LIST`, `COMMAND INFO`, `DOCS` and `GETKEYSANDFLAGS`"))
 INLINE = limit("inline", "64 KiB", ONLY_RESP, "INLINE_BYTES_MAX")
 DISCARDED = limit("discarded", "512 MiB", ONLY_RESP, "REFUSED_BYTES_MAX")
-TRANSACTION_BYTES = limit("transaction-bytes", "40 MiB", ONLY_RESP, "", row("total size of a transaction's arguments and watched keys", "8"))
+TRANSACTION_BYTES = limit("transaction-bytes", "64 MiB", ONLY_RESP, "", row("total size of a transaction's arguments and watched keys", "128 8"))
+TRANSACTION_ARGUMENTS = limit("transaction-arguments", "5,242,880", ONLY_RESP, "TRANSACTION_ARGS_MAX", row("arguments per transaction"))
 TRANSACTION = limit("transaction", "65,536", ONLY_RESP, "TRANSACTION_COMMANDS_MAX", row("commands per transaction, and watched keys per connection"))
 WATCHED = limit("watched", "65,536", COMMANDS, "WATCHES_MAX", row("commands per transaction, and watched keys per connection"))
 DATABASES = limit("databases", "16", COMMANDS, "DATABASES", row("databases"))
@@ -50,8 +51,11 @@ IMPORT_POSITION = limit("import-position", "64 KiB", COMMANDS, "IMPORT_POSITION_
 
 # Scripts, functions and users
 
-SCRIPT = limit("script", "48 MiB", COMMANDS, "ENTRY_BYTES_MAX", command("The writes and the reply of one script"),
+SCRIPT = limit("script", "512 MiB", COMMANDS, "SCRIPT_EFFECTS_BYTES_MAX", command("The writes and the reply of one script"),
                row("total size of a script's writes, published messages and reply"))
+ENTRY = limit("entry", "48 MiB", [], "ENTRY_BYTES_MAX",
+              elsewhere=("crates/replica/src/commands/propose/trial/tests.rs::what_does_not_fit_into_an_entry_is_refused_and_changes_nothing",
+                         "larger effects are staged, unless the host lacks memory"))
 SCRIPT_WRITES = limit("script-writes", "1,048,576", ONLY_RESP, "ENTRY_COMMANDS_MAX")
 NESTING = limit("nesting", "32", COMMANDS, "NESTING_MAX")
 LIBRARIES = limit("libraries", "16 MiB", COMMANDS, "LIBRARIES_BYTES_MAX",

@@ -256,7 +256,7 @@ fn clocks_that_drift_apart_change_no_time_to_live() {
 /// This simulates a paused virtual machine, whose monotonic clock stops and whose wall clock then
 /// jumps forward.
 #[test]
-fn a_node_whose_clock_was_set_far_ahead_reports_it_with_the_remedy() {
+fn a_node_whose_clock_was_set_far_ahead_reports_it_and_keeps_earlier_ttls() {
     let Some(library) = library() else { return };
     let mut cluster = Cluster::empty(&[]);
     let clock = WallClock::new(cluster.dir(), "n1", &library);
@@ -267,17 +267,20 @@ fn a_node_whose_clock_was_set_far_ahead_reports_it_with_the_remedy() {
     let addr = cluster.addr(node).to_owned();
     for said in [done(&["status", "--addr", &addr]), run(&["doctor", "--addr", &addr]).out] {
         assert!(said.contains("behind the wall clock of n1"), "{said}");
-        assert!(said.contains("restart n1"), "{said}");
     }
-    assert_eq!(cluster.ask::<i64>(node, &["EXISTS", "session"]), 1, "it may be a mistake");
+    let deadline = ((wall_ms() + 8 * HOURS) / 1000 + 1800).to_string();
+    cluster.tell(node, &["SET", "new", "bob", "EXAT", &deadline]);
     cluster.restart_after_kill(node);
     cluster.wait_until_ready();
-    assert_eq!(cluster.ask::<i64>(node, &["EXISTS", "session"]), 0, "its hour is over");
+    assert!(cluster.ask::<i64>(node, &["TTL", "session"]) > 3400, "the step may be a mistake");
+    assert!((1600..=1800).contains(&cluster.ask::<i64>(node, &["TTL", "new"])));
+    clock.set_ahead(0);
     assert!(!done(&["status", "--addr", &addr]).contains("behind the wall clock"));
+    assert!(cluster.ask::<i64>(node, &["TTL", "session"]) > 3400);
 }
 
 #[test]
-fn an_import_counts_keys_as_expired_by_the_time_of_the_log() {
+fn an_import_counts_keys_as_expired_by_the_wall_clock() {
     let Some(library) = library() else { return };
     let mut cluster = Cluster::empty(&[]);
     let clock = WallClock::new(cluster.dir(), "n1", &library);
@@ -295,14 +298,10 @@ fn an_import_counts_keys_as_expired_by_the_time_of_the_log() {
     cluster.wait_until_ready();
     cluster.tell(node, &["FLUSHALL"]);
     clock.set_ahead(0);
-    cluster.tell(node, &["SET", "hour", "new"]);
 
-    let import =
-        |mode| ["import", &backup, mode, "--addr", cluster.addr(node), "--spool-dir", &dir];
-    let checked = run(&import("--check"));
-    assert!(checked.err.contains("ahead of its wall clock"), "{checked:?}");
-    let report = json(&import("--merge"));
-    assert!(report["restored"] == 2 && report["expired"] == 1, "{report}");
-    assert_eq!(cluster.ask::<[String; 2]>(node, &["MGET", "hour", "day"]), ["new", "old"]);
+    let addr = cluster.addr(node);
+    let report = json(&["import", &backup, "--merge", "--addr", addr, "--spool-dir", &dir]);
+    assert!(report["restored"] == 3 && report["expired"] == 0, "{report}");
+    assert!((3400..=3600).contains(&cluster.ask::<i64>(node, &["TTL", "hour"])));
     assert_eq!(cluster.ask::<i64>(node, &["LLEN", "large"]), 5000);
 }

@@ -152,6 +152,11 @@ impl Pool {
         borrowed.max(limit / 4).max(COMMAND_BYTES_MAX)
     }
 
+    /// Returns the maximum size of a transaction, which a connection buffers until it is complete.
+    pub fn transaction_bytes_max(&self) -> usize {
+        (self.limit() / 2).max(COMMAND_BYTES_MAX)
+    }
+
     /// Returns the usage, without the overdraft, above which [`Account::check_reply`] fails.
     pub fn ceiling(&self) -> usize {
         self.limit() + self.margin()

@@ -46,7 +46,7 @@ pub use upgrade::{format_refusal, needs_upgrade};
 struct Format(u64);
 
 /// The highest cluster format version that any command requires.
-pub const FORMAT_NEWEST: u64 = 6;
+pub const FORMAT_NEWEST: u64 = 7;
 
 /// The families in the order of the documentation.
 const FAMILIES: [&[Spec]; 19] = [

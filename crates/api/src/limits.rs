@@ -14,7 +14,7 @@ pub const KEY_BYTES_MAX: usize = 64 * 1024;
 pub const VALUE_BYTES_MAX: usize = 32 * 1024 * 1024;
 /// The maximum number of arguments in a command, including its name (1 Mi, as in Redis).
 pub const ARGS_MAX: usize = 1024 * 1024;
-/// The maximum size of a command with all its arguments, or of a transaction with its watched keys.
+/// The maximum size of a command with all its arguments. A larger transaction is staged.
 pub const COMMAND_BYTES_MAX: usize = 40 * 1024 * 1024;
 /// The maximum number of bytes that the node reads and discards from an oversized command, so that
 /// the client receives an error and stays connected. This is Redis' limit for one value.
@@ -23,6 +23,8 @@ pub const REFUSED_BYTES_MAX: usize = 512 * 1024 * 1024;
 pub const INLINE_BYTES_MAX: usize = 64 * 1024;
 /// The maximum number of commands in a transaction (MULTI/EXEC).
 pub const TRANSACTION_COMMANDS_MAX: usize = 64 * 1024;
+/// The maximum number of arguments in a transaction. The event loop handles them without yielding.
+pub const TRANSACTION_ARGS_MAX: usize = 5 * ARGS_MAX;
 /// The maximum number of commands in a log entry. A revision must encode both the entry's index and
 /// the command's position in the entry.
 pub const ENTRY_COMMANDS_MAX: usize = 1 << 20;
@@ -31,6 +33,9 @@ pub const ENTRY_COMMANDS_MAX: usize = 1 << 20;
 pub const ENTRY_BYTES_TARGET: usize = 1024 * 1024;
 /// The maximum size of a log entry.
 pub const ENTRY_BYTES_MAX: usize = 48 * 1024 * 1024;
+/// The maximum size of a script's writes, messages and reply. Effects that exceed one log entry are
+/// staged in several.
+pub const SCRIPT_EFFECTS_BYTES_MAX: usize = 512 * 1024 * 1024;
 /// The number of logical databases (SELECT 0 to 15).
 pub const DATABASES: u8 = 16;
 /// The maximum number of decoded commands that can await replies on one connection. At this limit,

@@ -207,6 +207,7 @@ async fn serve(
         Some(tls) => tls.secure(&env).map_err(unusable)?,
     };
     open_files::raise_file_limit(&env, config.connections_max);
+    config.node.host_memory_bytes = quorate_env::real::memory::in_all();
     allocator::limit_huge_pages(config.node.max_memory_bytes);
     #[cfg(feature = "failpoints")]
     let env = failpoints::armed(env, &config.node.data_dir)?;

@@ -38,6 +38,8 @@ bugs! {
     ReadBeforeOwnTermCommit,
     /// A leader serves reads without confirming its leadership with a quorum.
     ReadWithoutQuorum,
+    /// A write that changes nothing is answered from the local state, without a read index.
+    RehearsalSkipsBarrier,
     /// A follower treats every entry in its log as committed.
     ApplyBeforeCommit,
     /// The records of a snapshot are added to the old state instead of replacing it.

@@ -167,6 +167,7 @@ impl Builder {
         let mut config = ServerConfig::new(name, PathBuf::new());
         // In whole megabytes, like the default of the binary.
         config.node.max_memory_bytes = memory::default_limit() >> 20 << 20;
+        config.node.host_memory_bytes = memory::in_all();
         Self {
             config,
             engine: Engine::default(),

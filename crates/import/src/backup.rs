@@ -105,7 +105,6 @@ impl RestoreClient {
     ) -> Outcome<RestoreCounts> {
         let Self(mut target) = self;
         let mut give = |clock: Clock, sink: &mut dyn Sink| {
-            clock.warn_if_ahead();
             let (tally, progress) = (RestoreCounts::default(), Progress::new());
             let mut living = UnexpiredSink { sink, clock, tally, expired: 0, progress };
             let mut input = BufReader::new(&mut *input);

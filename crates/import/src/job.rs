@@ -14,7 +14,6 @@ use quorate_client::progress::say;
 use super::blocks::BlockBuilder;
 use super::board::{ImportState, Shard, locked};
 use super::chains::{Checkpoint, Checkpoints};
-use super::clock::Clock;
 use super::compare::Comparison;
 use super::differences;
 use super::files::{self, FileSource};
@@ -118,7 +117,6 @@ fn keys(
     report: &mut Report,
 ) -> Outcome<()> {
     target.find_routes()?;
-    Clock::of(target)?.warn_if_ahead();
     let (started, status, selection) = (Instant::now(), target.status()?, &options.selection);
     let routes = Arc::clone(locked(&import_state.routes).insert(target.routes()));
     let resumed = status.record.clone().filter(|_| !options.restarts && !options.checks);

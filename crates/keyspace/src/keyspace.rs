@@ -77,6 +77,8 @@ pub struct Keyspace {
     misses: Cell<u64>,
     /// Varies the random seed, so that RANDOMKEY calls in the same millisecond can differ.
     draws: Cell<u64>,
+    /// True once a read within an entry has found a key that has expired since the previous entry.
+    has_met_expiry: Cell<bool>,
     stand_in: dry_run::EmptyEngine,
 }
 
@@ -102,6 +104,7 @@ impl Keyspace {
             hits: zero(),
             misses: zero(),
             draws: zero(),
+            has_met_expiry: Cell::new(false),
             stand_in: dry_run::EmptyEngine::default(),
         }
     }

@@ -1,5 +1,6 @@
 //! Defines the storage format: the keys and values of all records in the engine, and their codecs.
 
+pub(crate) mod clock_offset;
 pub(crate) mod codec;
 pub(crate) mod copies;
 pub(crate) mod database;

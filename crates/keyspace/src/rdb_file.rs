@@ -12,6 +12,7 @@ use quorate_api::limits::DATABASES;
 use quorate_engine::{EngineError, FoundValue, View};
 use quorate_rdb::{Key, PieceSize, Target, UnsupportedValue, ValueSummary, Writer};
 
+use crate::context::expiry::Now;
 use crate::keyspace::Keyspace;
 use crate::keyspace::code::StoredCode;
 use crate::layout::database::Databases;
@@ -88,7 +89,7 @@ impl Keyspace {
         RdbFile {
             view: self.view(),
             databases: self.store.system.databases.get().clone(),
-            timestamp_ms: self.timestamp_ms(),
+            timestamp_ms: self.clock_offset().to_wall(self.timestamp_ms()),
             expired_ms: self.store.system.databases.get().expiry_clock(self.timestamp_ms()),
             left_out: if is_functions_only { 0 } else { self.versioned().keys },
             has_libraries: true,
@@ -204,18 +205,20 @@ impl RdbFile {
                 Some(ValueSummary::default())
             }
         };
+        let now = Now { log_ms: self.expired_ms, offset: self.databases.clock_offset };
         self.pass = match outline {
-            None => Pass::Measure(ValueSummary::default(), Cursor::new(self.expired_ms)),
+            None => Pass::Measure(ValueSummary::default(), Cursor::new(now)),
             // The value is completely written, or is a hash whose fields have all expired.
             Some(outline) if outline.is_empty() => {
                 self.keys.pop_front();
                 Pass::Begin
             }
             Some(outline) => {
-                let (deadline_ms, kind) = (record.expire_ms(), DataType::of(record.kind()).rdb);
+                let deadline_ms = record.expire_ms().map(|ms| now.offset.to_wall(ms));
+                let kind = DataType::of(record.kind()).rdb;
                 let key = Key { db: self.db.into(), name: name.clone(), deadline_ms, kind };
                 writer.key(&key, outline).map_err(RdbError::NoForm)?;
-                Pass::Write(Cursor::new(self.expired_ms))
+                Pass::Write(Cursor::new(now))
             }
         };
         Ok(true)

@@ -3,6 +3,7 @@
 
 pub(crate) mod backups;
 pub(crate) mod caches;
+pub(crate) mod clock;
 pub(crate) mod counting;
 pub(crate) mod eviction;
 pub(crate) mod foreign;

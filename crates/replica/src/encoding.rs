@@ -10,3 +10,4 @@ pub mod presentation;
 pub mod shards;
 pub mod split;
 pub mod taken_over;
+pub(crate) mod tickets;

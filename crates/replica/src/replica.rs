@@ -21,6 +21,7 @@ mod figures;
 pub(crate) mod follow;
 mod forking;
 mod messages;
+pub(crate) mod rehearsals;
 mod relaying;
 mod reports;
 mod requests;

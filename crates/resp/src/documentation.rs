@@ -132,7 +132,8 @@ script itself. A script can therefore read the clock, use random numbers, and ac
   `SCRIPT LOAD`. Each of these two sets is also limited to a sixteenth of `maxmemory`. Scripts that have not been used recently are evicted first. `EVAL_RO`
   does not cache its script, and `EVALSHA_RO` does not mark a script as recently used.
 - At the memory limit, a script that has already started writing can continue to write, but only [up to a limit](../operate/memory.md).
-- The writes and the reply of one script are limited to 48 MiB in total. A script that exceeds the limit fails and changes nothing.
+- The writes and the reply of one script are limited to 512 MiB in total, [memory permitting](../operate/memory.md#working-memory-of-commands). A larger script fails
+  and changes nothing.
 - Messages that a script publishes are delivered after the script's writes have been applied. In a transaction that contains scripts, `PUBLISH` is also executed
   as a script, so that all messages stay in order. The leader sends them, so they are not ordered with a follower's own `PUBLISH`.
 - Scripts cannot call `LCS`, `DUMP` or `RESTORE`. Inside a script, `INFO` only returns the main fields of the sections `server`, `memory`, `replication` and

@@ -1,7 +1,9 @@
 //! Implements the connection's side of MULTI/EXEC. It queues commands, submits the node's commands
 //! as one transaction, and merges the replies of local commands into the node's response.
 
-use quorate_api::limits::{CHANNEL_BYTES_MAX, COMMAND_BYTES_MAX, TRANSACTION_COMMANDS_MAX};
+use quorate_api::limits::{
+    CHANNEL_BYTES_MAX, COMMAND_BYTES_MAX, TRANSACTION_ARGS_MAX, TRANSACTION_COMMANDS_MAX,
+};
 use quorate_api::scope::is_cross_slot;
 use quorate_api::{Answer, Args, CommandId, Consistency, Error, OwnedArgs, OwnedCall, Reply, Spec};
 use quorate_api::{Transaction, Watch, command, command::Flags};
@@ -27,6 +29,7 @@ pub(crate) struct QueuedCommand {
 pub(crate) struct QueuedTransaction {
     queued: Vec<QueuedCommand>,
     bytes: usize,
+    args: usize,
     untranslated_bytes: usize,
     /// After rewriting into node commands (which decompresses RESTORE payloads), the queued
     /// commands exceed the size limit of a transaction.
@@ -69,26 +72,31 @@ impl QueuedTransaction {
         self.bytes
     }
 
-    /// Queues a command, or fails if the transaction would grow too large. `watched_bytes` counts
-    /// towards the limit, because the watched keys go into the same log entry.
+    /// Queues a command, or fails if the transaction would exceed `bytes_max`. `watched_bytes`
+    /// counts towards the limit, because the watched keys are part of the transaction.
     pub(crate) fn queue(
         &mut self,
         spec: &'static Spec,
         of: CommandStatsIndex,
         args: Args<'_>,
-        watched_bytes: usize,
+        (watched_bytes, bytes_max): (usize, usize),
     ) -> Result<(), Reply> {
         if self.queued.len() >= TRANSACTION_COMMANDS_MAX {
             let text =
                 format!("a transaction can have at most {TRANSACTION_COMMANDS_MAX} commands");
             return Err(Reply::err(text));
         }
+        if self.args + args.len() > TRANSACTION_ARGS_MAX {
+            let text = format!("a transaction can have at most {TRANSACTION_ARGS_MAX} arguments");
+            return Err(Reply::err(text));
+        }
         let bytes = args.payload_bytes() + args.len() * size_of::<quorate_api::Span>();
-        if watched_bytes + self.bytes + bytes > COMMAND_BYTES_MAX {
-            let text = format!("a transaction can have at most {COMMAND_BYTES_MAX} bytes");
+        if watched_bytes + self.bytes + bytes > bytes_max {
+            let text = format!("a transaction can have at most {bytes_max} bytes");
             return Err(Reply::err(text));
         }
         self.bytes += bytes;
+        self.args += args.len();
         if spec.flags.has(Flags::TRANSLATED) {
             self.untranslated_bytes += translated::bytes_at_most(spec, args);
         }

@@ -3,7 +3,7 @@
 
 use bytes::Bytes;
 use mlua::{IntoLua, Lua, LuaString, Table, Value};
-use quorate_api::limits::{ENTRY_BYTES_MAX, NESTING_MAX};
+use quorate_api::limits::{NESTING_MAX, OUTPUT_BYTES_MAX};
 use quorate_api::{Reply, ReplyError, double};
 
 use crate::failure::{RaisedError, TOO_LARGE};
@@ -145,7 +145,7 @@ impl Conversion<'_> {
     fn add(&mut self, bytes: usize, memory_bytes: usize) -> mlua::Result<()> {
         self.bytes += bytes;
         self.memory_bytes += memory_bytes;
-        if self.bytes > ENTRY_BYTES_MAX {
+        if self.bytes > OUTPUT_BYTES_MAX {
             return Err(refused(TOO_LARGE));
         }
         self.run.meter.make_space(self.lua, self.memory_bytes)?;

@@ -95,6 +95,11 @@ impl Interpreter {
         interpreter
     }
 
+    /// Returns the current limits.
+    pub fn limits(&self) -> Limits {
+        self.limits
+    }
+
     /// Changes the limits for later scripts. This is cheap if the limits are unchanged.
     pub fn set_limits(&mut self, limits: Limits) {
         let kept_before = std::mem::replace(&mut self.limits, limits).kept_bytes;

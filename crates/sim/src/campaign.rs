@@ -216,6 +216,7 @@ impl Campaign {
                             segment_bytes: 64 * 1024,
                             snapshot_log_bytes: 8 * 1024,
                             entries_kept: 8,
+                            ..usual.sizes
                         };
                         Setup { nodes: 1 + 2 * (seed % 2), padding: 300, sizes, ..usual }
                     }

@@ -44,11 +44,18 @@ pub struct LogThresholds {
     pub snapshot_log_bytes: u64,
     /// The number of entries that remain in the log after a snapshot.
     pub entries_kept: u64,
+    /// The effects of a script are staged in several entries if they are larger than this.
+    pub staged_above_bytes: usize,
 }
 
 impl Default for LogThresholds {
     fn default() -> Self {
-        Self { segment_bytes: 256 * 1024, snapshot_log_bytes: 64 * 1024, entries_kept: 1024 }
+        Self {
+            segment_bytes: 256 * 1024,
+            snapshot_log_bytes: 64 * 1024,
+            entries_kept: 1024,
+            staged_above_bytes: usize::MAX,
+        }
     }
 }
 

@@ -70,6 +70,7 @@ fn config(spec: &NodeSpec) -> Config {
     config.segment_bytes = spec.sizes.segment_bytes;
     config.snapshot_log_bytes = spec.sizes.snapshot_log_bytes;
     config.entries_kept = spec.sizes.entries_kept;
+    config.staged_above_bytes = spec.sizes.staged_above_bytes;
     config.scrub_every = SCRUB_EVERY;
     config.history_time = HISTORY_TIME;
     spec.tuning.adjust(&mut config);

@@ -200,6 +200,11 @@ impl Setup {
             segment_bytes: *random.pick(&[64, 128, 256]).unwrap_or(&256) * 1024,
             snapshot_log_bytes: *random.pick(&[4, 16, 64]).unwrap_or(&64) * 1024,
             entries_kept: *random.pick(&[0, 8, 64, 1024]).unwrap_or(&1024),
+            staged_above_bytes: if Random::new(seed, "staging").one_in(6) {
+                64
+            } else {
+                usize::MAX
+            },
         };
         let odd = random.one_in(2);
         let (memory, mixed, disk) = (EngineMix::Memory, EngineMix::Mixed { odd }, EngineMix::Disk);

@@ -203,6 +203,9 @@ const fn place(bug: PlantedBug) -> BugSearch {
         PlantedBug::DeposedLeaderForwardsFirst => {
             BugSearch { families: None, properties: &["honest", "once", "order"], ..everywhere }
         }
+        PlantedBug::RehearsalSkipsBarrier => {
+            BugSearch { families: Some("scripts"), properties: &[], ..everywhere }
+        }
         PlantedBug::GapIgnored => BugSearch { properties: &["delivered"], ..pubsub },
         PlantedBug::DoubtIgnored => BugSearch { profile: Some("doubt"), ..everywhere },
         PlantedBug::TimestampsAhead => {

@@ -14,6 +14,7 @@ const OWN_COMMANDS: &[&str] = &[
     "Acl",
     "Alarm",
     "Attempt",
+    "Clock",
     "Echo",
     "Eval",
     "Evict",

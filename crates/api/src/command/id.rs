@@ -640,6 +640,14 @@ pub enum CommandId {
     SharedDiff = 696,
     /// SHARED.COPY.
     SharedCopy = 697,
+    /// STAGE.APPEND.
+    StageAppend = 698,
+    /// STAGE.RUN.
+    StageRun = 699,
+    /// CLOCK.OFFSET.
+    ClockOffset = 700,
+    /// STAGE.EXEC.
+    StageExec = 701,
     /// MODULE.
     Module = 690,
     /// JSON.SET.

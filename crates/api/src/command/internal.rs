@@ -139,7 +139,27 @@ pub(super) const COMMANDS: &[Spec] = &[
         .write()
         .flags(Flags::INTERNAL)
         .routing(Routing::OwnGroup)
-        .doc("0.2.0", "O(1)", "Gives up a staged collection.", "object"),
+        .doc("0.2.0", "O(1)", "Gives up a staged object.", "object"),
+    Spec::data(Id::StageAppend, "STAGE.APPEND", 4, Family::Internal, Format(7), Cost::ByArguments)
+        .grow()
+        .flags(Flags::INTERNAL)
+        .routing(Routing::OwnGroup)
+        .doc("0.7.0", "O(N)", "Adds a piece to a staged request.", "object number bytes"),
+    Spec::data(Id::StageRun, "STAGE.RUN", 2, Family::Internal, Format(7), Cost::ByElements)
+        .grow()
+        .flags(Flags::INTERNAL)
+        .routing(Routing::OwnGroup)
+        .doc("0.7.0", "O(N)", "Applies a script's staged effects, and removes them.", "object"),
+    Spec::data(Id::StageExec, "STAGE.EXEC", 2, Family::Internal, Format(7), Cost::ByElements)
+        .grow()
+        .flags(Flags::INTERNAL.with(Flags::TRIED))
+        .routing(Routing::OwnGroup)
+        .doc("0.7.0", "O(N)", "Asks the leader to execute a staged transaction.", "object"),
+    Spec::data(Id::ClockOffset, "CLOCK.OFFSET", 3, Family::Internal, Format(7), Cost::ByArguments)
+        .write()
+        .flags(Flags::INTERNAL)
+        .routing(Routing::OwnGroup)
+        .doc("0.7.0", "O(1)", "Records a step of the wall clock.", "log-ms wall-ms"),
     Spec::data(Id::AclPut, "ACL.PUT", 5, Family::Internal, Format(2), Cost::ByArguments)
         .write()
         .flags(Flags::INTERNAL)

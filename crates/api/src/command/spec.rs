@@ -243,8 +243,11 @@ impl Spec {
     /// Returns true for a housekeeping write, which the cluster generates even when clients are
     /// idle.
     pub fn is_upkeep(&self) -> bool {
-        use CommandId::{BackupRecord, MemoryLimit, VkvCompact, VkvForget, VkvTick};
-        matches!(self.id, BackupRecord | MemoryLimit | VkvCompact | VkvForget | VkvTick)
+        use CommandId::{BackupRecord, ClockOffset, MemoryLimit, VkvCompact, VkvForget, VkvTick};
+        matches!(
+            self.id,
+            BackupRecord | ClockOffset | MemoryLimit | VkvCompact | VkvForget | VkvTick
+        )
     }
 
     /// Creates a command description without flags, keys or documentation.

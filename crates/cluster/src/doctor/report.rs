@@ -304,8 +304,7 @@ impl Report {
             .then(|| (format!("{id} is in cluster {cluster}, but {other_clusters}"), advice))
     }
 
-    /// Returns a description and advice if the leader's wall clock differs from the clock for key
-    /// expiry.
+    /// Returns a description and advice if the leader's wall clock differs from the log's time.
     pub fn timestamps_apart(&self) -> Option<(String, String)> {
         let ahead_ms = self.clock_ahead_ms;
         if !self.is_leaders() || ahead_ms.unsigned_abs() <= TIMESTAMPS_APART_MS {
@@ -314,27 +313,13 @@ impl Report {
         // Round up to whole minutes, so that an hour is not shown as 59 minutes.
         let minutes = ahead_ms.unsigned_abs().div_ceil(60_000);
         let apart = quorate_api::duration::rounded(std::time::Duration::from_mins(minutes));
-        let id = &self.id;
-        if ahead_ms < 0 {
-            let found = format!("the key expiry clock is {apart} ahead of the wall clock of {id}");
-            let advice = "A node's clock was ahead in the past. The difference shrinks \
-                          automatically by 6 minutes per hour; until then, keys with an absolute \
-                          expiry time (EXAT) expire early by that difference";
-            return Some((found, advice.to_owned()));
-        }
-        let voters = self.members.iter().filter(|member| member.voter).count();
-        let at_once = if voters > 1 {
-            "`quorate member transfer`".to_owned()
-        } else {
-            format!("restart {id}")
-        };
-        let found = format!("the key expiry clock is {apart} behind the wall clock of {id}");
-        let advice = format!(
-            "The wall clock was set forward, or the host was suspended. The expiry clock catches \
-             up automatically, but slowly at first, in case the wall clock is wrong. If the wall \
-             clock is correct, you can make the expiry clock catch up now: {at_once}"
-        );
-        Some((found, advice))
+        let side = if ahead_ms < 0 { "ahead of" } else { "behind" };
+        let found = format!("the log's time is {apart} {side} the wall clock of {}", self.id);
+        let advice = "The wall clock was stepped, or the host was suspended. Check that the wall \
+                      clock is now correct. Earlier TTLs are unchanged, and absolute times follow \
+                      the wall clock. The difference disappears automatically; until then, select \
+                      a point to restore by its entry rather than by its time";
+        Some((found, advice.to_owned()))
     }
 
     /// Returns true if this is the leader's own report, which alone shows how far other members

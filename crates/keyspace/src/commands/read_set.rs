@@ -145,7 +145,12 @@ pub fn depends_only_on_its_keys(spec: &Spec, args: Args<'_>) -> bool {
 pub fn written_keys(spec: &Spec, args: Args<'_>, mut visit: impl FnMut(&[u8])) -> bool {
     let is_unseen = matches!(
         spec.id,
-        Id::ScriptKeep | Id::ScriptUsed | Id::StageBegin | Id::StagePut | Id::StageDrop
+        Id::ScriptKeep
+            | Id::ScriptUsed
+            | Id::StageBegin
+            | Id::StagePut
+            | Id::StageAppend
+            | Id::StageDrop
     );
     // Writes to versioned keys need not be reported: reads of those keys never count as depending
     // only on their keys, and no other read sees them.

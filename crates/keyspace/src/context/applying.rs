@@ -6,6 +6,7 @@ use quorate_api::limits::VALUE_BYTES_MAX;
 use quorate_api::reply::ReplyCause;
 use quorate_engine::EngineError;
 
+use crate::context::expiry::Now;
 use crate::context::stop::EarlyExit;
 use crate::layout::copies::CopyArena;
 use crate::layout::record::{Encoding, Head, Record, RecordSummary};
@@ -46,6 +47,11 @@ impl WriteContext<'_> {
     /// Returns the command's random number, which is the same in every call and on every replica.
     pub(crate) fn random(&self) -> u64 {
         chance::seed_of_write(self.seed, self.revision)
+    }
+
+    #[inline]
+    pub(crate) fn now(&self) -> Now {
+        Now { log_ms: self.now_ms, offset: self.store.system.databases.get().clock_offset }
     }
 
     /// The time against which deadlines are checked: a deadline at or before it has expired. It is

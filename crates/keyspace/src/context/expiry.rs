@@ -1,11 +1,43 @@
-//! Converts the expiry arguments of SET, GETEX and EXPIRE to Unix milliseconds.
-//!
-//! Relative times are added to the log entry's timestamp, so that only absolute times are stored.
+//! Converts between the times that clients give and receive, which refer to the wall clock, and
+//! stored deadlines, which are Unix milliseconds of the log's time.
 
 use quorate_api::Reply;
 
 use crate::context::number;
 use crate::context::stop::EarlyExit;
+use crate::layout::clock_offset::ClockOffset;
+
+/// The time of a command.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Now {
+    pub(crate) log_ms: u64,
+    pub(crate) offset: ClockOffset,
+}
+
+impl Now {
+    /// The wall clock, in Unix milliseconds.
+    #[inline]
+    pub(crate) fn wall_ms(self) -> u64 {
+        self.offset.to_wall(self.log_ms)
+    }
+
+    /// Returns the deadline for the wall time that is `ms` after `origin`, unless that overflows.
+    /// A time before 1970 becomes 0, which is in the past like that time.
+    #[inline]
+    pub(crate) fn deadline(self, ms: impl TryInto<i64>, origin: TimeBase) -> Option<u64> {
+        let wall_ms = match (ms.try_into().ok()?, origin) {
+            (ms, TimeBase::Timestamp) => ms.checked_add_unsigned(self.wall_ms())?,
+            (ms, TimeBase::Epoch) => ms,
+        };
+        Some(self.offset.to_log(u64::try_from(wall_ms).unwrap_or(0)))
+    }
+
+    /// Returns the milliseconds from `origin` to `deadline_ms` on the wall clock.
+    pub(crate) fn report(self, deadline_ms: u64, origin: TimeBase) -> i64 {
+        let from = if origin == TimeBase::Timestamp { self.wall_ms() } else { 0 };
+        i64::try_from(self.offset.to_wall(deadline_ms).saturating_sub(from)).unwrap_or(i64::MAX)
+    }
+}
 
 /// The unit of a time argument.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -48,31 +80,23 @@ impl<'a> Time<'a> {
         Some(Self { text, unit, origin })
     }
 
-    /// The time for SET and similar commands, which refuse 0 and negative times.
-    pub(crate) fn positive(&self, now_ms: u64, name: &str) -> Result<u64, EarlyExit> {
+    /// The deadline for SET and similar commands, which refuse 0 and negative times.
+    pub(crate) fn positive(&self, now: Now, name: &str) -> Result<u64, EarlyExit> {
         let number = number::parse_or_error(self.text)?;
-        if number <= 0 {
-            return Err(invalid(name));
-        }
-        let moment = self.absolute(number, now_ms).ok_or_else(|| invalid(name))?;
-        u64::try_from(moment).map_err(|_| invalid(name))
+        self.deadline(number, now).filter(|_| number > 0).ok_or_else(|| invalid(name))
     }
 
-    /// The time for EXPIRE and similar commands, which may be in the past or before 1970.
-    pub(crate) fn any(&self, now_ms: u64, name: &str) -> Result<i64, EarlyExit> {
-        let number = number::parse_or_error(self.text)?;
-        self.absolute(number, now_ms).ok_or_else(|| invalid(name))
+    /// The deadline for EXPIRE and similar commands, which may be in the past.
+    pub(crate) fn any(&self, now: Now, name: &str) -> Result<u64, EarlyExit> {
+        self.deadline(number::parse_or_error(self.text)?, now).ok_or_else(|| invalid(name))
     }
 
-    fn absolute(&self, number: i64, now_ms: u64) -> Option<i64> {
+    fn deadline(&self, number: i64, now: Now) -> Option<u64> {
         let ms = match self.unit {
             Unit::Seconds => number.checked_mul(1000)?,
             Unit::Milliseconds => number,
         };
-        match self.origin {
-            TimeBase::Timestamp => ms.checked_add_unsigned(now_ms),
-            TimeBase::Epoch => Some(ms),
-        }
+        now.deadline(ms, self.origin)
     }
 }
 
@@ -128,8 +152,7 @@ impl Conditions {
 
     /// Whether the time `when` may replace `current`. A key without an expiry counts as expiring
     /// infinitely late.
-    pub(crate) fn hold(self, current: Option<u64>, when: i64) -> bool {
-        let current = current.map(|current| i64::try_from(current).unwrap_or(i64::MAX));
+    pub(crate) fn hold(self, current: Option<u64>, when: u64) -> bool {
         let later = current.is_some_and(|current| when > current);
         let earlier = current.is_none_or(|current| when < current);
         !(self.has(Self::NX) && current.is_some()
@@ -143,7 +166,8 @@ impl Conditions {
 mod tests {
     use super::*;
 
-    const NOW: u64 = 1_700_000_000_000;
+    const NOW: Now =
+        Now { log_ms: 1_700_000_000_000, offset: ClockOffset { log_ms: 0, wall_ms: 0 } };
 
     fn time(text: &str, unit: Unit, origin: TimeBase) -> Time<'_> {
         Time { text: text.as_bytes(), unit, origin }
@@ -152,9 +176,9 @@ mod tests {
     #[test]
     fn relative_times_count_from_the_timestamp() {
         let ten = time("10", Unit::Seconds, TimeBase::Timestamp);
-        assert_eq!(ten.positive(NOW, "SET").unwrap(), NOW + 10_000);
+        assert_eq!(ten.positive(NOW, "SET").unwrap(), NOW.log_ms + 10_000);
         let ten = time("10", Unit::Milliseconds, TimeBase::Timestamp);
-        assert_eq!(ten.any(NOW, "SET").unwrap(), NOW.cast_signed() + 10);
+        assert_eq!(ten.any(NOW, "SET").unwrap(), NOW.log_ms + 10);
         let ten = time("10", Unit::Seconds, TimeBase::Epoch);
         assert_eq!(ten.positive(NOW, "SET").unwrap(), 10_000);
     }

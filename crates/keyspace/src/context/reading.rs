@@ -11,6 +11,7 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use crate::context::budget::BudgetedReader;
 use crate::context::counts::CountCache;
+use crate::context::expiry::Now;
 use crate::context::stop::{EarlyExit, Outcome, settle};
 use crate::layout::copies::CopyArena;
 use crate::layout::database::{Database, Databases};
@@ -199,6 +200,10 @@ impl<'a> ReadContext<'a> {
             self.met.crossed_ms.set(self.met.crossed_ms.get().max(expire_ms));
         }
         has_passed
+    }
+
+    pub(crate) fn now(&self) -> Now {
+        Now { log_ms: self.now_ms, offset: self.databases.clock_offset }
     }
 
     /// The time with which deadlines are compared: [`ReadContext::now_ms`], unless an import has

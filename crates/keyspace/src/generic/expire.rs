@@ -18,15 +18,13 @@ pub(crate) fn expire(on: &mut WriteContext<'_>, id: CommandId, args: Args<'_>) -
         _ => (Unit::Seconds, TimeBase::Timestamp),
     };
     let conditions = Conditions::parse(args.iter_from(3))?;
-    let when = Time { text: args.at(2), unit, origin }.any(on.now_ms, on.name)?;
+    let when = Time { text: args.at(2), unit, origin }.any(on.now(), on.name)?;
     let place = on.place(args.at(1));
     let Some(old) = on.find(&place)? else { return Ok(Reply::Int(0)) };
     if !conditions.hold(old.expire_ms(), when) {
         return Ok(Reply::Int(0));
     }
-    // A time before 1970 is always in the past. It counts as 0, which removes the key like any
-    // past time.
-    on.set_expiry(&place, old, Some(u64::try_from(when).unwrap_or(0)))?;
+    on.set_expiry(&place, old, Some(when))?;
     Ok(Reply::Int(1))
 }
 
@@ -45,8 +43,8 @@ pub(crate) fn ttl(on: &ReadContext<'_>, id: CommandId, args: Args<'_>) -> Outcom
     let Some(record) = on.find(args.at(1))? else { return Ok(Reply::Int(-2)) };
     let Some(expire_ms) = record.expire_ms() else { return Ok(Reply::Int(-1)) };
     let absolute = matches!(id, CommandId::Expiretime | CommandId::Pexpiretime);
-    let ms = if absolute { expire_ms } else { expire_ms.saturating_sub(on.now_ms) };
-    let ms = i64::try_from(ms).unwrap_or(i64::MAX);
+    let ms =
+        on.now().report(expire_ms, if absolute { TimeBase::Epoch } else { TimeBase::Timestamp });
     let in_seconds = matches!(id, CommandId::Ttl | CommandId::Expiretime);
     Ok(Reply::Int(if in_seconds { rounded_seconds(ms) } else { ms }))
 }

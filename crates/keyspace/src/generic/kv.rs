@@ -5,7 +5,7 @@ use quorate_api::{Args, Reply};
 use quorate_engine::EngineError;
 
 use crate::context::applying::{Lifetime, WriteContext};
-use crate::context::expiry::invalid;
+use crate::context::expiry::{TimeBase, invalid};
 use crate::context::number;
 use crate::context::reading::ReadContext;
 use crate::context::stop::{EarlyExit, Outcome};
@@ -74,7 +74,7 @@ fn done(done: bool, revision: u64) -> Reply {
 /// KV.GET key: value, revision, and expiry in Unix milliseconds or nil.
 pub(crate) fn get(on: &ReadContext<'_>, args: Args<'_>) -> Outcome {
     let Some(record) = on.find_string(args.at(1))? else { return Ok(Reply::Nil) };
-    let expire_ms = record.expire_ms().map_or(Reply::Nil, int);
+    let expire_ms = record.expire_ms().map_or(Reply::Nil, |ms| int(on.now().offset.to_wall(ms)));
     Ok(Reply::Array(vec![record.reply(on.copies), int(record.revision()), expire_ms]))
 }
 
@@ -85,9 +85,8 @@ pub(crate) fn put(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
     let lifetime = match ttl_ms {
         0 => Lifetime::Endless,
         ttl_ms => {
-            let moment = on.now_ms.checked_add(ttl_ms);
-            let moment = moment.filter(|moment| i64::try_from(*moment).is_ok());
-            Lifetime::Until(moment.ok_or_else(|| invalid(on.name))?)
+            let deadline = on.now().deadline(ttl_ms, TimeBase::Timestamp);
+            Lifetime::Until(deadline.ok_or_else(|| invalid(on.name))?)
         }
     };
     WriteContext::check_length(args.at(2).len())?;

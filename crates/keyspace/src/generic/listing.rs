@@ -192,7 +192,7 @@ impl Key {
             Reply::bulk(&self.name),
             Reply::Simple(self.head.kind.name().into()),
             int(self.head.revision),
-            self.head.expire_ms.map_or(Reply::Nil, int),
+            self.head.expire_ms.map_or(Reply::Nil, |ms| int(on.now().offset.to_wall(ms))),
             data_type::length(on, self.head.kind, &self.name)
                 .unwrap_or(Ok(int(self.payload_bytes as u64)))?,
         ]))

@@ -8,7 +8,7 @@ use quorate_api::{Args, CommandId as Id, Reply, Span, stream_fields};
 
 use crate::context::applying::WriteContext;
 use crate::context::events::OldValue;
-use crate::context::expiry::invalid;
+use crate::context::expiry::{TimeBase, invalid};
 use crate::context::number;
 use crate::context::stop::wrong_type;
 use crate::context::stop::{EarlyExit, Outcome};
@@ -28,13 +28,12 @@ fn deadline(
     ttl: &[u8],
     is_absolute: bool,
 ) -> Result<Option<u64>, EarlyExit> {
-    let moment = match number::parse_u64(ttl) {
+    let origin = if is_absolute { TimeBase::Epoch } else { TimeBase::Timestamp };
+    let deadline = match number::parse_u64(ttl) {
         Some(0) => return Ok(None),
-        ttl if is_absolute => ttl,
-        ttl => ttl.and_then(|ttl| on.now_ms.checked_add(ttl)),
+        ttl => ttl.and_then(|ttl| on.now().deadline(ttl, origin)),
     };
-    let moment = moment.filter(|moment| i64::try_from(*moment).is_ok());
-    Ok(Some(moment.ok_or_else(|| invalid(on.name))?))
+    Ok(Some(deadline.ok_or_else(|| invalid(on.name))?))
 }
 
 /// KV.RESTORE key ttl replace absolute type element [element ...]: OK, or nil if the key exists.

@@ -142,6 +142,12 @@ impl Keyspace {
         Ok(DryRunResult { reply, has_changed })
     }
 
+    /// True if a read of this dry run has found a key that expires after the applied timestamp. The
+    /// read's reply is valid only once the timestamp of the dry run's entry is committed.
+    pub fn has_met_expiry(&self) -> bool {
+        self.has_met_expiry.get()
+    }
+
     /// The script with this SHA1, in hexadecimal digits, and whether its use must be logged with
     /// SCRIPT.USED so that it is not forgotten.
     ///

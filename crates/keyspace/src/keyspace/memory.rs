@@ -39,6 +39,7 @@ impl Keyspace {
         } else {
             (stats.memory_bytes, stats.waiting_bytes)
         };
+        let freed = held.min(freed + self.store.system.staged_bytes);
         (held, freed + self.part_of_flushed(held - freed, with_foreign))
     }
 

@@ -169,7 +169,7 @@ impl Keyspace {
             copies: &self.copies,
             databases: self.store.system.databases.get(),
             db,
-            timestamp_ms: now_ms,
+            timestamp_ms: self.timestamp_ms(),
             now_ms,
             seen,
             chance: [seed ^ draw, seen],
@@ -182,6 +182,7 @@ impl Keyspace {
         let read = || reading.settle(commands::read(&reading, spec.id, args));
         let reply = self.store.meter().run(spec, args, read);
         self.count(&reading.met, db, spec, args);
+        self.has_met_expiry.update(|met| met || reading.met.crossed_ms.get() > 0);
         self.unless_out_of_memory(reply)
     }
 

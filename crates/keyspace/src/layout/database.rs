@@ -11,6 +11,7 @@ use quorate_api::limits::DATABASES;
 use quorate_api::prefix::PrefixSet;
 use quorate_api::shards::KeySet;
 
+use crate::layout::clock_offset::ClockOffset;
 use crate::layout::codec::Decoder;
 use crate::layout::foreign::{ForeignRecords, SplitCounts, part_of};
 use crate::layout::index_counts::{IndexCounts, KeyCount};
@@ -63,6 +64,8 @@ pub(crate) struct Databases {
     next_physical: u32,
     /// True while nothing may expire, because an import follows a source that decides what expires.
     pub(crate) holds_expiry: bool,
+    /// Relates deadlines to the wall clock. The offset has its own record.
+    pub(crate) clock_offset: ClockOffset,
     /// The foreign keys. Set from a split until its foreign keys are removed.
     pub(crate) foreign: Option<Box<ForeignRecords>>,
     /// The key counts of a split's sides. Set from the preparation of the split until its foreign
@@ -86,6 +89,7 @@ impl Default for Databases {
             rows,
             next_physical: 0,
             holds_expiry: false,
+            clock_offset: ClockOffset::default(),
             foreign: None,
             counts: None,
             caches: Arc::default(),

@@ -12,7 +12,7 @@
 //! [01][12][object id u64]         -> empty; a deleted collection with elements left
 //! [01][13][len u8][client][sequence u64]  -> fingerprint, number, reply; see `once`
 //! [01][14][number u64]            -> timestamp u64, bytes u64, the key of the [13] record
-//! [01][15][object id u64]         -> pieces u64, timestamp u64; see `staging`
+//! [01][15][object id u64]         -> pieces u64, timestamp u64, [bytes u64]; see `staging`
 //! [01][20][name]                  -> the node's own
 //! [01][21]...                     scripts, see `scripts`
 //! [01][22][name]                  -> a user, see `users`
@@ -21,6 +21,7 @@
 //! [01][25][name]                  -> a role
 //! [01][28]                        which notifications are published, see `events`
 //! [01][29]                        the memory limit by which requests and scripts get their shares
+//! [01][2a]                        the latest step of the wall clock; see `clock_offset`
 //! [01][2e]                        the settings of eviction
 //! [01][2f]                        the cache list, unless it is empty; see `caches`
 //! [01][30]                        the import that is under way: step u64, position; see `import`
@@ -57,6 +58,7 @@ const ROLE_REVISIONS: u8 = 0x24;
 const ROLES: u8 = 0x25;
 const KEY_EVENTS: u8 = 0x28;
 const MEMORY_LIMIT: u8 = 0x29;
+const CLOCK_OFFSET: u8 = 0x2a;
 const EVICTION: u8 = 0x2e;
 const CACHES: u8 = 0x2f;
 const IMPORT: u8 = 0x30;
@@ -186,6 +188,11 @@ pub(crate) fn once_order_key(number: u64) -> KeyBuf {
 /// Key of the memory limit that the system's tables are sized for.
 pub(crate) fn memory_limit_key() -> KeyBuf {
     kind(MEMORY_LIMIT)
+}
+
+/// Key of the offset between the log's time and the wall clock.
+pub(crate) fn clock_offset_key() -> KeyBuf {
+    kind(CLOCK_OFFSET)
 }
 
 /// Key of the record of the import in progress.

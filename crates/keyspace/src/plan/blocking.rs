@@ -43,8 +43,20 @@ pub fn blocked_on(spec: &Spec, args: Args<'_>) -> Option<BlockedOn> {
 /// The positions of the keys for which a command waits.
 pub fn awaited_keys(spec: &Spec, args: Args<'_>) -> impl Iterator<Item = usize> + use<> {
     // A move waits only for its source, which is the first key.
-    let most = if matches!(spec.id, Id::Blmove | Id::Brpoplpush) { 1 } else { usize::MAX };
-    spec.key_positions(args).take(most)
+    spec.key_positions(args).take(if is_move(spec.id) { 1 } else { usize::MAX })
+}
+
+fn is_move(command: Id) -> bool {
+    matches!(command, Id::Lmove | Id::Blmove | Id::Rpoplpush | Id::Brpoplpush)
+}
+
+/// True for a command that takes elements from a list, a set or a sorted set.
+#[inline]
+fn is_pop(command: Id) -> bool {
+    is_move(command)
+        || matches!(command, Id::Lpop | Id::Rpop | Id::Lmpop | Id::Blpop | Id::Brpop | Id::Blmpop)
+        || matches!(command, Id::Zpopmin | Id::Zpopmax | Id::Zmpop | Id::Spop)
+        || matches!(command, Id::Bzpopmin | Id::Bzpopmax | Id::Bzmpop)
 }
 
 /// What a command adds to one of its keys, if it succeeds.
@@ -97,8 +109,7 @@ pub fn may_supply(spec: &Spec) -> bool {
 
 /// True for the commands that have a [`push_of`].
 fn may_push(command: Id) -> bool {
-    let moves = matches!(command, Id::Lmove | Id::Blmove | Id::Rpoplpush | Id::Brpoplpush);
-    moves || matches!(command, Id::Lpush | Id::Rpush | Id::Zadd | Id::Zincrby | Id::Xadd)
+    is_move(command) || matches!(command, Id::Lpush | Id::Rpush | Id::Zadd | Id::Zincrby | Id::Xadd)
 }
 
 /// The elements that a command adds for blocked clients, if its arguments show that. For other
@@ -140,6 +151,24 @@ pub fn is_sure_push(spec: &Spec, args: Args<'_>) -> bool {
 }
 
 impl Keyspace {
+    /// True if the command is a pop, and all its source keys are known to be missing.
+    ///
+    /// # Panics
+    /// Within an entry.
+    #[inline]
+    pub fn pops_nothing(&self, db: u8, spec: &Spec, args: Args<'_>) -> bool {
+        let are_missing = |on: &ReadContext<'_>| {
+            for at in awaited_keys(spec, args) {
+                if on.peek(args.at(at))?.is_some() {
+                    return Ok(false);
+                }
+            }
+            Ok(true)
+        };
+        is_pop(spec.id)
+            && self.look_quietly(&Budget::of_one(args.len()), db, are_missing).unwrap_or(false)
+    }
+
     /// True if `reply` to a blocked command is WRONGTYPE, and none of its keys has an element for
     /// it. The command then keeps waiting, as in Redis.
     ///

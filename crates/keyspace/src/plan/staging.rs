@@ -24,7 +24,7 @@ use quorate_engine::{
 use crate::generic::transfer::{COPY_DESTINATION, CopyOptions};
 use crate::keyspace::Keyspace;
 use crate::layout::record::Record;
-use crate::layout::revision::{EntryContext, revision};
+use crate::layout::revision::EntryContext;
 use crate::layout::space;
 use crate::plan::staging::pieces::PieceSplitter;
 use crate::system::staging;
@@ -171,7 +171,7 @@ impl Keyspace {
 
 /// The object id that the first command of the next entry gives to a new collection.
 fn tried_object(keyspace: &Keyspace) -> u64 {
-    revision(keyspace.applied() + 1, 0)
+    staging::staged_object(keyspace.applied() + 1)
 }
 
 /// Diverts the elements of `object` to `splitter`, with the object's prefix cut off their keys.

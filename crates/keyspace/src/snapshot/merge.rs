@@ -24,7 +24,6 @@ use quorate_engine::{EngineError, FoundValue};
 use super::work_off;
 use crate::keyspace::Keyspace;
 use crate::layout::codec::Decoder;
-use crate::layout::database::Databases;
 use crate::layout::record::Record;
 use crate::layout::revision::{EntryContext, revision};
 use crate::layout::search_index::Index;
@@ -90,9 +89,10 @@ impl Merge {
         ] {
             store.delete_first(&prefix, usize::MAX)?;
         }
-        store.system.memory_limit = u64::MAX;
+        (store.system.memory_limit, store.system.staged_bytes) = (u64::MAX, 0);
         store.look_for_garbage()?;
-        *store.system.databases.change() = Databases::default();
+        let databases = store.system.databases.change();
+        databases.clock_offset = std::mem::take(databases).clock_offset;
         caches::reload(store)?;
         // The shards' tombstones are dropped, so an earlier watch of an absent key must abort.
         store.system.housekeeping.change().floor = revision(index, 0);

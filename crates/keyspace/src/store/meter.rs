@@ -111,6 +111,11 @@ impl Meter {
         self.excess_max.set(Some(self.excess.get() + ENTRY_EXCESS_MAX));
     }
 
+    /// Aborts the current entry if its work is limited, before a step that is known to be long.
+    pub(crate) fn require_unlimited(&self) -> Result<(), EngineError> {
+        self.excess_max.get().map_or(Ok(()), |_| Err(self.exceed(DeferReason::OverBudget)))
+    }
+
     /// Lifts the limit on work.
     pub(crate) fn lift_limit(&self) {
         self.excess_max.set(None);

@@ -10,6 +10,7 @@ use quorate_engine::{Engine, EngineError, FoundValue};
 use super::eviction::Eviction;
 use super::once::DedupTable;
 use super::users;
+use crate::layout::clock_offset::ClockOffset;
 use crate::layout::codec::Decoder;
 use crate::layout::database::Databases;
 use crate::layout::housekeeping::Housekeeping;
@@ -47,6 +48,8 @@ pub(crate) struct SystemRecords {
     pub(crate) shared_revision: u64,
     /// True while flushed databases or deleted collections wait for clearing.
     pub(crate) garbage: bool,
+    /// The size of the staged requests, which do not count against the memory limit.
+    pub(crate) staged_bytes: u64,
 }
 
 impl SystemRecords {
@@ -60,6 +63,7 @@ impl SystemRecords {
         let mut databases =
             cached(engine, &system_space::databases_key(), fresh, Databases::decode)?;
         databases.value.caches = system_space::caches(engine)?.into();
+        databases.value.clock_offset = ClockOffset::load(engine)?;
         databases.value.indexes = Indexes::load(engine)?;
         Ok(Self {
             format: system_space::cluster_format(engine)?,
@@ -80,6 +84,7 @@ impl SystemRecords {
             copied: system_space::CopyProgress::load(engine)?,
             shared_revision: revision_after(engine.applied()),
             garbage: false,
+            staged_bytes: crate::system::staging::bytes_of_requests(engine)?,
         })
     }
 }

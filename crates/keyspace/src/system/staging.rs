@@ -1,15 +1,16 @@
-//! Implements the STAGE commands, which write a large collection in pieces and attach it to its key
+//! Implements the STAGE commands, which store a large result in pieces, so that it takes effect
 //! only when it is complete (`docs/design/event-loop.md`).
 //!
 //! ```text
-//!   STAGE.BEGIN     gives out an object id that no key names
-//!   STAGE.PUT ...   adds records of elements under it
-//!   STAGE.PUBLISH   writes the key's record, if the sources are unchanged
+//!                    a collection                      a request
+//!   first            STAGE.BEGIN                       STAGE.BEGIN
+//!   for each piece   STAGE.PUT, records of elements    STAGE.APPEND, bytes
+//!   last             STAGE.PUBLISH writes the key      STAGE.RUN or STAGE.EXEC decodes them
 //! ```
 //!
-//! The elements are invisible to other commands until STAGE.PUBLISH. Housekeeping removes them
-//! after STAGE.DROP, or if no piece arrives within a timeout. [`crate::plan::staging`] computes the
-//! arguments of these commands.
+//! The pieces belong to an object that no key names, so other commands can't see them. They are
+//! removed after STAGE.DROP, or if no piece arrives within a timeout. [`crate::plan::staging`]
+//! computes the pieces of a collection. A request is a transaction, or the effects of a script.
 
 #[cfg(test)]
 mod tests;
@@ -17,14 +18,16 @@ mod tests;
 use std::ops::ControlFlow;
 
 use quorate_api::{Args, CommandId as Id, Kind, Reply, command};
-use quorate_engine::{EngineError, FoundValue};
+use quorate_engine::{EngineError, FoundValue, Reader};
 
 use crate::context::applying::WriteContext;
 use crate::context::number;
 use crate::context::stop::{EarlyExit, Outcome};
 use crate::generic::databases;
+use crate::keyspace::Keyspace;
 use crate::layout::codec::Decoder;
 use crate::layout::record::{Head, Record};
+use crate::layout::revision::revision;
 use crate::layout::space::{self, damaged};
 use crate::layout::system_space;
 use crate::store::Store;
@@ -36,7 +39,8 @@ const SILENCE_MS_MAX: u64 = 2 * 60 * 1000;
 /// The maximum number of staged objects that one round of housekeeping drops.
 const DROPPED_MAX: usize = 64;
 
-/// Arguments of STAGE.PUBLISH. STAGE.PUT has the first two, and STAGE.DROP the first.
+/// Arguments of STAGE.PUBLISH. The commands with a piece have the first two, and the other commands
+/// the first.
 const OBJECT: usize = 1;
 const PIECES: usize = 2;
 const COMMAND: usize = 3;
@@ -51,6 +55,8 @@ pub(crate) const SOURCES: usize = 10;
 struct Progress {
     pieces: u64,
     timestamp_ms: u64,
+    /// The size of a request. Zero for a collection, whose record omits the field.
+    bytes: u64,
 }
 
 impl Progress {
@@ -58,7 +64,7 @@ impl Progress {
         let mut decoder = Decoder::new(bytes);
         let numbers = decoder.u64().zip(decoder.u64());
         let (pieces, timestamp_ms) = numbers.ok_or_else(|| damaged("staged object"))?;
-        Ok(Self { pieces, timestamp_ms })
+        Ok(Self { pieces, timestamp_ms, bytes: decoder.u64().unwrap_or(0) })
     }
 
     fn load(store: &Store, object: u64) -> Result<Option<Self>, EngineError> {
@@ -67,7 +73,9 @@ impl Progress {
     }
 
     fn save(&self, store: &mut Store, object: u64) -> Result<(), EngineError> {
-        let bytes = [self.pieces, self.timestamp_ms].map(u64::to_be_bytes).concat();
+        let numbers = [self.pieces, self.timestamp_ms].into_iter();
+        let numbers = numbers.chain(Some(self.bytes).filter(|bytes| *bytes > 0));
+        let bytes = Vec::from_iter(numbers.flat_map(u64::to_be_bytes));
         store.put_copy(system_space::staged_key(object).as_slice(), &bytes)
     }
 }
@@ -76,9 +84,12 @@ fn number_at(args: Args<'_>, at: usize) -> Result<u64, EarlyExit> {
     Ok(number::parse_u64(args.at(at)).ok_or_else(Reply::not_an_integer)?)
 }
 
-/// The object that STAGE.PUT, STAGE.PUBLISH or STAGE.DROP names; `None` for other commands.
+/// The object that a STAGE command names; `None` for other commands.
 pub(crate) fn object_of(id: Id, args: Args<'_>) -> Option<u64> {
-    let names_one = matches!(id, Id::StagePut | Id::StagePublish | Id::StageDrop);
+    let names_one = matches!(
+        id,
+        Id::StagePut | Id::StageAppend | Id::StagePublish | Id::StageRun | Id::StageDrop
+    );
     names_one.then(|| number::parse_u64(args.get(OBJECT)?))?
 }
 
@@ -89,26 +100,87 @@ pub(crate) fn database_of(args: Args<'_>) -> Result<u8, EarlyExit> {
 
 /// STAGE.BEGIN: returns the ID of a new object.
 pub(crate) fn begin(on: &mut WriteContext<'_>) -> Outcome {
-    Progress { pieces: 0, timestamp_ms: on.now_ms }.save(on.store, on.revision)?;
+    Progress { pieces: 0, timestamp_ms: on.now_ms, bytes: 0 }.save(on.store, on.revision)?;
     Ok(Reply::Int(on.revision.cast_signed()))
 }
 
-/// STAGE.PUT object number records: replies OK, also for a duplicate piece. Replies nil if the
-/// object was dropped, or an earlier piece is missing.
-pub(crate) fn put(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
+/// Returns the ID that STAGE.BEGIN gives out as the first command of the entry `index`.
+pub fn staged_object(index: u64) -> u64 {
+    revision(index, 0)
+}
+
+/// Adds the next piece with `write`, which returns by how many bytes a request has grown.
+/// Replies OK, also for a duplicate piece. Replies nil if the object was dropped, or an earlier
+/// piece is missing.
+fn add_piece(
+    on: &mut WriteContext<'_>,
+    args: Args<'_>,
+    write: impl FnOnce(&mut Store, u64, u64) -> Result<u64, EarlyExit>,
+) -> Outcome {
     let (object, number) = (number_at(args, OBJECT)?, number_at(args, PIECES)?);
-    match Progress::load(on.store, object)? {
-        Some(progress) if progress.pieces == number => {}
+    let before = match Progress::load(on.store, object)? {
+        Some(progress) if progress.pieces == number => progress.bytes,
         Some(progress) if progress.pieces > number => return Ok(Reply::Ok),
         _ => return Ok(Reply::Nil),
-    }
-    let mut records = Decoder::new(args.at(3));
-    while !records.is_empty() {
-        let (key, value) = records.slice().zip(records.slice()).ok_or_else(Reply::syntax)?;
-        on.store.put_copy(space::sub(object, key).as_slice(), value)?;
-    }
-    Progress { pieces: number + 1, timestamp_ms: on.now_ms }.save(on.store, object)?;
+    };
+    let added = write(on.store, object, number)?;
+    on.store.system.staged_bytes += added;
+    Progress { pieces: number + 1, timestamp_ms: on.now_ms, bytes: before + added }
+        .save(on.store, object)?;
     Ok(Reply::Ok)
+}
+
+/// STAGE.PUT object number records.
+pub(crate) fn put(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
+    add_piece(on, args, |store, object, _| {
+        let mut records = Decoder::new(args.at(3));
+        while !records.is_empty() {
+            let (key, value) = records.slice().zip(records.slice()).ok_or_else(Reply::syntax)?;
+            store.put_copy(space::sub(object, key).as_slice(), value)?;
+        }
+        Ok(0)
+    })
+}
+
+/// STAGE.APPEND object number bytes.
+pub(crate) fn append(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
+    add_piece(on, args, |store, object, number| {
+        store.put_copy(space::sub(object, &number.to_be_bytes()).as_slice(), args.at(3))?;
+        Ok(args.at(3).len() as u64)
+    })
+}
+
+/// Returns the total size of the staged requests.
+pub(crate) fn bytes_of_requests(reader: &dyn Reader) -> Result<u64, EngineError> {
+    let (all, mut sizes) = (system_space::staged_prefix(), Vec::new());
+    reader.visit(all.as_slice(), &all.end(), &mut |_, value| {
+        sizes.push(Progress::decode(value).map(|progress| progress.bytes));
+        ControlFlow::Continue(())
+    })?;
+    sizes.into_iter().sum()
+}
+
+impl Keyspace {
+    /// Removes and returns the staged request that STAGE.RUN or STAGE.EXEC names in `args`, unless
+    /// it has been dropped. The caller decodes and executes the request, so the command itself takes
+    /// no position in its entry.
+    ///
+    /// # Errors
+    /// The engine failed. [`EngineError::Deferred`] on the event loop.
+    pub fn take_staged(&mut self, args: Args<'_>) -> Result<Option<Vec<u8>>, EngineError> {
+        self.store.meter().require_unlimited()?;
+        let Some(object) = number::parse_u64(args.at(OBJECT)) else { return Ok(None) };
+        let progress = Progress::load(&self.store, object)?;
+        let Some(progress) = progress.filter(|it| it.bytes > 0) else { return Ok(None) };
+        let mut bytes = Vec::with_capacity(usize::try_from(progress.bytes).unwrap_or(0));
+        for number in 0..progress.pieces {
+            let piece =
+                self.store.engine().get(space::sub(object, &number.to_be_bytes()).as_slice())?;
+            bytes.extend_from_slice(&piece.ok_or_else(|| damaged("staged request"))?);
+        }
+        give_up(&mut self.store, object)?;
+        Ok(Some(bytes))
+    }
 }
 
 /// STAGE.PUBLISH object pieces command db replace record versions destination numkeys source
@@ -147,16 +219,21 @@ pub(crate) fn publish(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
 
 /// STAGE.DROP object. An object that was published stays as it is.
 pub(crate) fn drop_object(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
-    let object = number_at(args, OBJECT)?;
-    if Progress::load(on.store, object)?.is_some() {
-        give_up(on.store, object)?;
-    }
+    give_up(on.store, number_at(args, OBJECT)?)?;
     Ok(Reply::Ok)
 }
 
 fn give_up(store: &mut Store, object: u64) -> Result<(), EngineError> {
+    let Some(Progress { pieces, bytes, .. }) = Progress::load(store, object)? else {
+        return Ok(());
+    };
     store.delete(system_space::staged_key(object).as_slice())?;
-    store.abandon(object)
+    if bytes == 0 {
+        return store.abandon(object);
+    }
+    // A request's pieces are few and large. As garbage, they would count against the memory limit.
+    store.system.staged_bytes -= bytes;
+    (0..pieces).try_for_each(|it| store.delete(space::sub(object, &it.to_be_bytes()).as_slice()))
 }
 
 /// The physical database, and the revision of each key, 0 if it does not exist. While these stay

@@ -8,6 +8,7 @@ use quorate_rdb::{Field, GroupPart, Piece, PieceSize, ValueSummary};
 use super::data_type::DataType;
 use super::dictionary::{self, Dictionary, Form};
 use super::stream;
+use crate::context::expiry::Now;
 use crate::layout::record::Record;
 
 /// Where the next piece begins.
@@ -17,7 +18,7 @@ pub(crate) struct Cursor {
     pub(super) stream: stream::Cursor,
     pub(super) is_over: bool,
     /// Fields that have expired at this time are left out.
-    pub(super) now_ms: u64,
+    pub(super) now: Now,
 }
 
 /// The outline of a value; `None` if it is known only after reading the value's pieces.
@@ -30,8 +31,8 @@ pub(crate) fn outline(
 }
 
 impl Cursor {
-    pub(crate) fn new(now_ms: u64) -> Self {
-        Self { at: 0, stream: stream::Cursor::default(), is_over: false, now_ms }
+    pub(crate) fn new(now: Now) -> Self {
+        Self { at: 0, stream: stream::Cursor::default(), is_over: false, now }
     }
 
     /// The next piece of the value with this `record`.

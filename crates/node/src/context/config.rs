@@ -115,6 +115,11 @@ pub struct Config {
     /// size and the size of the data. If the data exceeds this size, the node takes a snapshot
     /// earlier while the write rate is low.
     pub snapshot_log_bytes: u64,
+    /// The memory of the host or container, or 0 if it is unknown. A script that moves much data
+    /// may briefly use the part of this memory that the data leave free.
+    pub host_memory_bytes: u64,
+    /// The size above which the effects of a script are staged in several log entries.
+    pub staged_above_bytes: usize,
     /// The number of log entries to retain after a snapshot, so that a slightly lagging member
     /// needs no snapshot. The retained entries are limited to a quarter of `snapshot_log_bytes`, or
     /// 1 MiB if that is more.
@@ -250,6 +255,8 @@ impl Config {
             consistency: self.consistency,
             pace: self.pace,
             live: live_settings(self),
+            host_memory_bytes: self.host_memory_bytes,
+            staged_above_bytes: self.staged_above_bytes,
             share: self.share,
             eviction_policy: self.eviction_policy,
             snapshot_log_bytes: self.own_snapshot_log_bytes(),
@@ -328,6 +335,8 @@ impl Config {
             max_memory_bytes: u64::MAX,
             eviction_policy: EvictionPolicy::NoEviction,
             snapshot_log_bytes: 256 * 1024 * 1024,
+            host_memory_bytes: 0,
+            staged_above_bytes: quorate_api::limits::ENTRY_BYTES_MAX,
             entries_kept: 1024,
             segment_bytes: 64 * 1024 * 1024,
             scrub_every: std::time::Duration::from_secs(24 * 60 * 60),

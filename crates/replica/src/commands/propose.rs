@@ -17,7 +17,7 @@
 //! | idle | [`BuildStrategy::Direct`], and the entry retries blocked commands | draft |
 //! | idle | [`BuildStrategy::Trial`], with unapplied entries or no work budget left | idle |
 //! | idle | [`BuildStrategy::Trial`] otherwise | trial |
-//! | trial | the trial builds an entry | draft |
+//! | trial | the trial builds an entry, and any [`large`] effects are staged | draft |
 //! | trial | the trial must be repeated | idle, requeued |
 //! | draft | all blocked clients are confirmed, and the log accepts the entry | idle, proposed |
 //! | draft | a client leaves or is not confirmed in time, or the log is busy | idle, requeued |
@@ -27,15 +27,17 @@ pub(crate) mod carried;
 mod decision;
 pub(crate) mod draft;
 pub(crate) mod free_space;
+pub(crate) mod large;
 pub(crate) mod trial;
 pub(crate) mod trying;
 
 use std::sync::Arc;
 use std::task::Context;
 
-use quorate_api::Error;
 use quorate_api::error::DISK_FULL;
+use quorate_api::{CommandId, Error, command};
 use quorate_consensus::{Group, ProposeError};
+use quorate_keyspace::ClockOffset;
 
 use self::carried::BlockedRetries;
 use self::decision::{
@@ -102,7 +104,7 @@ impl NextEntry {
     ) {
         let (taken, is_killed) = match self {
             Self::Idle { .. } => return,
-            Self::Trial(trial) => trial.cancel(queue),
+            Self::Trial(trial) => trial.cancel(on, writes.own, queue),
             Self::Draft(draft) => draft.cancel(queue),
         };
         writes.restore(taken);
@@ -197,10 +199,14 @@ impl Proposer<'_> {
         self.expire_probes();
         if self.queue.awaits_idle() {
             let now_ms = self.on.now_ms();
-            self.queue.check_idle(self.on.keyspace(), now_ms);
+            let keyspace = self.on.keyspace();
+            self.queue.check_idle(keyspace, keyspace.clock_offset().to_wall(now_ms));
         }
         self.limit.size_tables(self.on, self.writes.own);
         self.eviction.store_policy(self.on, self.writes.own);
+        if self.clock_step().is_some() {
+            self.on.want_timestamp(self.on.keyspace().timestamp_ms() + 1);
+        }
         Ok(self.cleanup.on_tick(self.on)?)
     }
 
@@ -208,6 +214,9 @@ impl Proposer<'_> {
     pub(crate) fn propose(&mut self, cx: &mut Context<'_>) -> Result<bool, FatalError> {
         if let NextEntry::Draft(_) = self.next_entry {
             return Ok(self.poll_draft(cx));
+        }
+        if self.next_entry.is_staging() {
+            return Ok(self.stage_next());
         }
         if self.on.service.action(CommandClass::FreeingWrite) != Action::Execute {
             return Ok(false);
@@ -259,7 +268,41 @@ impl Proposer<'_> {
                 return Ok(false);
             }
         }
-        self.build_entry(is_applied, demand.housekeeping)
+        match self.clock_step() {
+            Some(offset) => Ok(self.propose_offset(offset)),
+            None => self.build_entry(is_applied, demand.housekeeping),
+        }
+    }
+
+    /// Returns the offset to replicate, if the wall clock has been stepped.
+    fn clock_step(&mut self) -> Option<ClockOffset> {
+        let ReplicaContext { timestamp, env, .. } = &mut *self.on;
+        let offset = timestamp.step(&*env.clock)?;
+        (self.on.format() >= command::spec(CommandId::ClockOffset).format).then_some(offset)
+    }
+
+    /// Proposes `offset` before any further write, whose absolute times depend on the offset.
+    /// Returns false if the log has rejected the entry.
+    fn propose_offset(&mut self, offset: ClockOffset) -> bool {
+        let [log_ms, wall_ms] = [offset.log_ms, offset.wall_ms].map(|ms| ms.to_string());
+        let mut entry = Vec::new();
+        entry::put_header(&mut entry);
+        entry::put_internal(
+            &mut entry,
+            CommandId::ClockOffset,
+            &[log_ms.as_ref(), wall_ms.as_ref()],
+        );
+        entry::seal(&mut entry, offset.log_ms, 0);
+        let is_proposed = self.on.group.as_mut().is_some_and(|it| it.propose(entry).is_ok());
+        if is_proposed {
+            tracing::warn!(
+                log_ms,
+                wall_ms,
+                "the wall clock was stepped; stored TTLs are unchanged"
+            );
+            self.on.timestamp.adopt(offset);
+        }
+        is_proposed
     }
 
     /// Schedules the retries of blocked commands that are due, and returns the reasons for which
@@ -489,21 +532,26 @@ impl Proposer<'_> {
             }
             Err(error) => {
                 cleanup.forget();
-                self.queue.give_back(&attempts);
-                let (reason, why) = match error {
-                    ProposeError::Full => (DISK_FULL.into(), ForwardRefusal::Full),
-                    ProposeError::TooLarge => (error.to_string(), ForwardRefusal::TooLarge),
-                    ProposeError::Busy | ProposeError::NotLeader => {
-                        (error.to_string(), ForwardRefusal::Busy)
-                    }
-                };
-                on.fail_batch(batch, &Error::not_applied(reason));
-                refuse(on, inbound, why);
-                // A follower applies a rejection to its whole forwarded batch, so any remainder of
-                // that batch that is still queued here must not execute.
-                refuse(on, writes.inbound.take_all(), why);
+                self.refuse_unproposed(NextEntryBatches { attempts, batch, inbound }, error);
             }
         }
+    }
+
+    /// Rejects the writes `taken`, because the log has rejected their entry with `error`.
+    fn refuse_unproposed(&mut self, taken: NextEntryBatches, error: ProposeError) {
+        self.queue.give_back(&taken.attempts);
+        let (reason, why) = match error {
+            ProposeError::Full => (DISK_FULL.into(), ForwardRefusal::Full),
+            ProposeError::TooLarge => (error.to_string(), ForwardRefusal::TooLarge),
+            ProposeError::Busy | ProposeError::NotLeader => {
+                (error.to_string(), ForwardRefusal::Busy)
+            }
+        };
+        self.on.fail_batch(taken.batch, &Error::not_applied(reason));
+        refuse(self.on, taken.inbound, why);
+        // A follower applies a rejection to its whole forwarded batch, so any remainder of that
+        // batch that is still queued here must not execute.
+        refuse(self.on, self.writes.inbound.take_all(), why);
     }
 }
 

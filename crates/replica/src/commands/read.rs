@@ -114,6 +114,7 @@ impl ReadQueues {
     ) -> Result<(), FatalError> {
         let mut parts = PartDecoder::bare(&batch.parts, std::mem::take(&mut self.spans));
         let (budget, mut scripts_since) = (on.read_budget(), None);
+        let mut rehearsals = ReadBatch { tickets: batch.tickets.clone(), ..ReadBatch::default() };
         for reply_handle in batch.reply_handles.drain(..) {
             let start = parts.position();
             on.machine.hint(&mut parts);
@@ -121,6 +122,11 @@ impl ReadQueues {
                 FatalError(format!("can't decode a read that this node encoded: {error}"))
             })?;
             let Some(part) = part else { break };
+            let encoded = batch.parts.get(start..parts.position()).unwrap_or_default();
+            if reply_handle.kind().is_rehearsal() {
+                rehearsals.push(|| batch.since, reply_handle, |out| out.extend_from_slice(encoded));
+                continue;
+            }
             let (keyspace, has_scripts) = (on.keyspace(), part.has_scripts());
             if let Err(error) = rights::check(keyspace, on.machine.catalog(), &parts, &part)
                 && !planted::is(PlantedBug::MisroutedReadAnswered)
@@ -129,7 +135,6 @@ impl ReadQueues {
                 on.answer(reply_handle, Err(error));
                 continue;
             }
-            let encoded = batch.parts.get(start..parts.position()).unwrap_or_default();
             let read = ExecutableRead { reply_handle, part: encoded, now_ms };
             if let Some(timestamp_ms) = read.reply_handle.must_wait() {
                 self.park_read(on, read, timestamp_ms);
@@ -165,6 +170,7 @@ impl ReadQueues {
             }
         }
         self.deferred.start_gathered(on, now_ms);
+        self.rehearsals.extend((!rehearsals.is_empty()).then_some((rehearsals, now_ms)));
         self.spans = parts.into_spans();
         self.recycle(batch);
         Ok(())
@@ -220,7 +226,9 @@ impl ReadQueues {
             Some(group) if on.disk_state() < DiskState::Unwritable => group.last().0.max(applied),
             _ => applied,
         };
-        for ReadBatch { parts, reply_handles, since } in self.take_indexed(|one| one.index > last) {
+        for ReadBatch { parts, reply_handles, since, .. } in
+            self.take_indexed(|one| one.index > last)
+        {
             for (reply_handle, (part, _)) in reply_handles.into_iter().zip(entry::requests(&parts))
             {
                 on.relay(reply_handle, part.to_vec(), since);
@@ -231,7 +239,7 @@ impl ReadQueues {
     /// On each tick: fails overdue reads, and repeats requests to the leader that may be lost.
     pub(crate) fn on_tick(&mut self, on: &mut ReplicaContext) {
         if let Some(limit) = on.now().0.checked_sub(on.timeout(Progress::Waiting)) {
-            for ReadBatch { parts, reply_handles, since } in self.take_overdue(Mono(limit)) {
+            for ReadBatch { parts, reply_handles, since, .. } in self.take_overdue(Mono(limit)) {
                 let error = on.no_leader();
                 for (reply_handle, (part, _)) in
                     reply_handles.into_iter().zip(entry::requests(&parts))

@@ -3,6 +3,7 @@
 //!
 //! ```text
 //!   EVAL, FCALL        ─► a trial on the leader ─► an entry with the reply and the writes   propose
+//!                      └► a rehearsal on this node, if recent calls have changed nothing    habits
 //!   EVAL_RO, FCALL_RO  ─► a read on this node                                               reads
 //! ```
 //!
@@ -12,6 +13,7 @@
 pub(crate) mod budget;
 pub(crate) mod code;
 pub(crate) mod context;
+pub(crate) mod habits;
 pub(crate) mod lane_lua;
 pub(crate) mod node;
 pub(crate) mod reads;
@@ -22,6 +24,7 @@ use std::cell::Cell;
 use quorate_api::limits::VALUE_BYTES_MAX;
 use quorate_script::{Interpreter, Limits};
 
+use crate::commands::scripts::habits::ScriptHabits;
 use crate::commands::scripts::node::SharedScriptState;
 use crate::context::settings::Settings;
 
@@ -33,12 +36,23 @@ pub(crate) struct ScriptRuntime {
     /// The event loop's Lua VM, created on first use.
     pub(crate) lua: Option<Interpreter>,
     pub(crate) shared: SharedScriptState,
+    pub(crate) habits: ScriptHabits,
     /// The number of the latest trial, which identifies its result from a worker thread.
     pub(crate) next_number: u64,
     /// The number of the leader's speculative executions that were moved to a worker thread.
     pub(crate) on_lane: u64,
     /// The minimum clock value for the next script, so that no two scripts see the same time.
     pub(crate) time_us: Cell<u64>,
+}
+
+impl ScriptRuntime {
+    /// Advances the time of the next script to the wall clock. That time goes back only if the wall
+    /// clock has been stepped back.
+    pub(crate) fn advance_time(&self, wall_us: u64) {
+        const STEP_US: u64 = 1_000_000;
+        self.time_us
+            .update(|us| if (wall_us..wall_us + STEP_US).contains(&us) { us } else { wall_us });
+    }
 }
 
 /// The memory limits of a script. A replica runs up to three scripts at a time, and each needs

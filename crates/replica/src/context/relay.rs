@@ -144,6 +144,9 @@ impl Relay {
 impl ReplicaContext {
     /// Queues a read or a lease renewal for the leader.
     pub(crate) fn relay(&mut self, reply_handle: ReplyHandle, part: Vec<u8>, since: Mono) {
+        if reply_handle.kind().is_rehearsal() {
+            return self.take_back(vec![(reply_handle, part)], since);
+        }
         tracing::debug!(node = self.name, "a command is relayed to the leader");
         self.relay.push(reply_handle, part, since);
     }

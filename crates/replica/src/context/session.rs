@@ -12,6 +12,7 @@ mod executed;
 mod permits;
 mod pops;
 mod read_order;
+mod rehearsals;
 mod reply_handle;
 mod resubmission;
 mod senders;
@@ -103,6 +104,8 @@ pub(crate) enum ReadSizeClass {
     /// The read never runs between pipelined writes, but waits until the earlier writes finish. It
     /// runs a script, has very many arguments, or could retain too much memory.
     Alone,
+    /// The read is a write that will probably change nothing ([`crate::replica::rehearsals`]).
+    Rehearsal,
 }
 
 impl CommandKind {
@@ -112,6 +115,10 @@ impl CommandKind {
 
     pub(crate) fn is_wide(self) -> bool {
         matches!(self, Self::Read(_, ReadSizeClass::Wide))
+    }
+
+    pub(crate) fn is_rehearsal(self) -> bool {
+        matches!(self, Self::Read(_, ReadSizeClass::Rehearsal))
     }
 
     fn is_placeable(self) -> bool {
@@ -164,6 +171,9 @@ struct SessionState {
     views: Vec<Rc<()>>,
     /// The number of started, unfinished reads that execute on their own, outside a write batch.
     reads: usize,
+    /// How many of those reads are rehearsals. Any of them may still become a write, so no other
+    /// kind of command runs beside them.
+    rehearsals: usize,
     /// How many of the session's running reads must wait until their read index is applied, instead
     /// of bypassing unapplied entries (see [`crate::commands::read::overtaking`]).
     held_back: usize,
@@ -285,7 +295,8 @@ impl SharedSession {
         }
         let QueuedCommand { kind, number, demand, .. } = *next;
         let fits = kind.is_placeable() && views.has_space_for(kind.is_wide().into());
-        let permit = if fits && takes_reads && state.writes > 0 && !state.is_writing_alone {
+        let follows_write = state.writes > 0 && state.rehearsals == 0 && !state.is_writing_alone;
+        let permit = if fits && takes_reads && follows_write {
             state.place(kind, views);
             None
         } else {
@@ -478,6 +489,7 @@ impl SessionState {
             self.views.truncate(self.views.len() - usize::from(reply_handle.kind.is_wide()));
         } else {
             self.reads -= 1;
+            self.rehearsals -= usize::from(reply_handle.kind.is_rehearsal());
             self.held_back -= usize::from(reply_handle.is_held_back);
             self.read_order.forget(reply_handle.number);
         }
@@ -544,7 +556,8 @@ impl SessionState {
         let blocked = match kind {
             CommandKind::Write => self.reads > 0 || self.is_writing_alone,
             CommandKind::Staged => !self.is_idle(),
-            CommandKind::Read(..) => self.writes + self.placed > 0,
+            CommandKind::Read(_, ReadSizeClass::Rehearsal) => !self.is_only_rehearsing(),
+            CommandKind::Read(..) => self.writes + self.placed + self.rehearsals > 0,
         };
         if blocked {
             return None;
@@ -555,6 +568,7 @@ impl SessionState {
             self.is_writing_alone = kind == CommandKind::Staged;
         } else {
             self.reads += 1;
+            self.rehearsals += usize::from(kind.is_rehearsal());
         }
         Some(permit)
     }

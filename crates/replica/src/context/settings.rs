@@ -26,6 +26,10 @@ pub struct Settings {
     /// The settings that can change while the node runs. With shards, the memory limit applies to
     /// the whole process.
     pub live: LiveSettings,
+    /// The memory of the host or container, or 0 if it is unknown.
+    pub host_memory_bytes: u64,
+    /// The size above which the effects of a script are staged in several entries.
+    pub staged_above_bytes: usize,
     /// This replica's share of the other process-wide limits.
     pub share: ResourceShare,
     /// The eviction policy for data beyond the memory limit. It takes effect when this replica is

@@ -1,15 +1,12 @@
 //! Generates the timestamps that the leader assigns to entries: Unix milliseconds that never go
-//! backwards and never jump.
+//! backwards and never jump (`docs/design/replication.md#clocks`).
 //!
-//! Expiry depends only on these timestamps. A new leader starts from the highest timestamp in its
-//! log, or from its wall clock if that is later. Timestamps then follow a *monotonic* clock that
-//! includes system suspend, running up to [`SLEW_PERCENT`] faster or slower to converge on the wall
-//! clock. So setting the clock ahead by an hour does not expire an hour's worth of keys at once.
+//! The leader keeps an *estimate* of the wall clock. The estimate follows a monotonic clock that
+//! includes system suspend, and runs up to [`SLEW_PERCENT`] faster or slower to correct drift. A
+//! timestamp is that estimate, converted by the [`ClockOffset`] in the replicated state.
 //!
-//! A virtual machine that was paused looks the same: its clocks stood still, and then the wall
-//! clock jumps ahead. But a clock that was set wrong is usually corrected soon. So a wall clock
-//! that has run steadily for long enough is trusted, and timestamps catch up faster
-//! ([`TRUSTED_PERCENT`]). It is trusted sooner if a majority of several machines agrees with it.
+//! If the wall clock is stepped, and no other voter's clock contradicts it, the estimate jumps with
+//! the wall clock. The leader then replicates a new offset, so that the timestamps do not jump.
 //!
 //! The clock can also jump between the election and the first entry of the term. So a new leader
 //! follows its wall clock from the last reading that was near the majority's.
@@ -18,17 +15,16 @@ use std::time::Duration;
 
 use quorate_consensus::planted::{self, PlantedBug};
 use quorate_env::{Clock, Mono};
+use quorate_keyspace::ClockOffset;
 
-/// How much faster or slower than monotonic time timestamps may run.
+/// How much faster or slower than monotonic time the estimate may run.
 const SLEW_PERCENT: u64 = 10;
-/// How much faster than monotonic time, in percent, timestamps may run to catch up with a trusted
-/// wall clock.
-const TRUSTED_PERCENT: u64 = 900;
-/// If the wall clock jumps by more milliseconds than this between two readings, it is not trusted
-/// until it has run steadily for long enough again.
-const STEADY_MS: u64 = 1_000;
+/// A difference of more milliseconds than this is a step of the wall clock, rather than drift.
+const STEP_MS: u64 = 1_000;
 /// A wall clock reading older than this is stale.
 const LATELY: Duration = Duration::from_secs(5);
+/// For this long after a step, a new leader considers that no leader has recorded the step yet.
+const UNRECORDED: Duration = Duration::from_secs(60);
 
 /// The evidence that the wall clock is right.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -41,105 +37,148 @@ pub enum PeerClockAgreement {
     Contradiction,
 }
 
-impl PeerClockAgreement {
-    /// How long a wall clock must have run steadily before it is trusted.
-    fn trusts_after(self) -> Duration {
-        match self {
-            Self::Majority => Duration::from_secs(10 * 60),
-            Self::Nobody => Duration::from_secs(60 * 60),
-            Self::Contradiction => Duration::MAX,
-        }
-    }
-}
-
 #[derive(Clone, Copy, Debug)]
 struct WallClockReading {
     wall_ms: u64,
     at: Mono,
-    /// The time since which the wall clock has run without a jump.
-    steady_since: Mono,
-    is_trusted: bool,
+    agreement: PeerClockAgreement,
 }
 
-/// The leader's clock for timestamps. It counts microseconds, so that rounding errors do not add
-/// up.
+impl WallClockReading {
+    /// Returns the time nearest to `wall_ms` that the wall clock can show at `now` without a step.
+    fn nearest(self, wall_ms: u64, now: Mono) -> u64 {
+        let (slowest, fastest) = followed(self.wall_ms.saturating_mul(1000), self.at, now);
+        // Allow one millisecond on each side, because readings are rounded down to milliseconds.
+        wall_ms.clamp((slowest / 1000).saturating_sub(1), fastest / 1000 + 1)
+    }
+
+    fn leads_to(self, wall_ms: u64, now: Mono) -> bool {
+        self.nearest(wall_ms, now).abs_diff(wall_ms) <= STEP_MS
+    }
+
+    /// Returns whether this reading shows that the wall clock is right to show `wall_ms` at `now`.
+    fn confirms(self, wall_ms: u64, now: Mono) -> bool {
+        now.since(self.at) < LATELY
+            && match self.agreement {
+                PeerClockAgreement::Majority => self.leads_to(wall_ms, now),
+                PeerClockAgreement::Nobody => true,
+                PeerClockAgreement::Contradiction => false,
+            }
+    }
+}
+
+/// The leader's clock for timestamps.
 #[derive(Debug, Default)]
 pub(crate) struct TimestampClock {
-    last_us: u64,
+    /// The estimate at `read_at`. It counts microseconds, so that rounding errors do not add up.
+    estimate_us: u64,
     read_at: Mono,
+    /// The offset as of the end of the leader's log.
+    offset: ClockOffset,
     /// The last wall clock reading that was close to the majority's clocks.
     near: Option<WallClockReading>,
+    /// The time of the first such reading.
+    near_since: Option<Mono>,
+    /// The readings before and after a recent step.
+    recent_step: Option<[WallClockReading; 2]>,
 }
 
 impl TimestampClock {
     /// Records a reading `wall_ms` of the wall clock that is near the clocks of a majority, or that
     /// nobody can prove wrong.
-    pub(crate) fn found_near(
-        &mut self,
-        wall_ms: u64,
-        now: Mono,
-        clock_agreement: PeerClockAgreement,
-    ) {
-        let is_steady = |before: &WallClockReading| {
-            let passed_ms = u64::try_from(now.since(before.at).as_millis()).unwrap_or(u64::MAX);
-            let expected_ms = before.wall_ms.saturating_add(passed_ms);
-            now.since(before.at) < LATELY && wall_ms.abs_diff(expected_ms) <= STEADY_MS
-        };
-        let steady_since = self.near.filter(is_steady).map_or(now, |before| before.steady_since);
-        let is_trusted = now.since(steady_since) >= clock_agreement.trusts_after();
-        self.near = Some(WallClockReading { wall_ms, at: now, steady_since, is_trusted });
+    pub(crate) fn found_near(&mut self, wall_ms: u64, at: Mono, agreement: PeerClockAgreement) {
+        let reading = WallClockReading { wall_ms, at, agreement };
+        let before = self.near.replace(reading);
+        self.near_since.get_or_insert(at);
+        self.recent_step.take_if(|[_, after]| at.since(after.at) > UNRECORDED);
+        if let Some(before) = before.filter(|before| !before.leads_to(wall_ms, at)) {
+            let first = self.recent_step.map_or(before, |[first, _]| first);
+            self.recent_step = Some([first, reading]);
+        }
     }
 
     /// Starts the clock for this node's term as leader. `highest_ms` is the highest timestamp in
-    /// its log.
-    pub(crate) fn lead_from(&mut self, highest_ms: u64, clock: &dyn Clock) {
-        self.read_at = clock.boottime();
-        let wall_us = clock.wall_ms().saturating_mul(1000);
-        let start_us = self.near.map_or(wall_us, |near| {
-            let from_us = near.wall_ms.saturating_mul(1000);
-            let (slowest, fastest) = followed(from_us, near.at, self.read_at, SLEW_PERCENT);
-            // Allow one millisecond on each side, because wall clock readings are rounded down to
-            // milliseconds.
-            wall_us.clamp(slowest.saturating_sub(1000), fastest.saturating_add(1000))
-        });
-        self.last_us = start_us.max(highest_ms.saturating_mul(1000));
+    /// its log, and `offset` is the latest offset.
+    pub(crate) fn lead_from(&mut self, highest_ms: u64, offset: ClockOffset, clock: &dyn Clock) {
+        let now = clock.boottime();
+        (self.read_at, self.offset) = (now, offset);
+        let wall_ms = self.near.map_or(clock.wall_ms(), |near| near.nearest(clock.wall_ms(), now));
+        let converted_ms = offset.to_log(wall_ms);
+        let is_recorded = |after: WallClockReading| {
+            Duration::from_millis(offset.wall_ms.abs_diff(after.wall_ms)) <= UNRECORDED
+        };
+        let has_just_started = self.near_since.is_none_or(|at| now.since(at) <= UNRECORDED);
+        let best_ms = match self.recent_step {
+            // The step has deposed the last leader before that leader could record it.
+            Some([before, after]) if !is_recorded(after) => {
+                offset.to_log(before.nearest(wall_ms, now))
+            }
+            None if has_just_started && is_undone(highest_ms, wall_ms, converted_ms) => wall_ms,
+            _ => converted_ms,
+        };
+        let start_ms = best_ms.max(highest_ms);
+        let estimate_ms = if start_ms == converted_ms { wall_ms } else { offset.to_wall(start_ms) };
+        self.estimate_us = estimate_ms.saturating_mul(1000);
         if planted::is(PlantedBug::TimestampsAhead) {
-            self.last_us += 1_000_000;
+            self.estimate_us += 1_000_000;
         }
     }
 
     /// Advances the clock, and returns the timestamp for an entry or a read.
     pub(crate) fn now_ms(&mut self, clock: &dyn Clock) -> u64 {
         let now = clock.boottime();
-        if let Some(now_us) = self.at(now, clock) {
-            (self.read_at, self.last_us) = (now, now_us);
+        if let Some(now_us) = self.at(now, clock.wall_ms()) {
+            (self.read_at, self.estimate_us) = (now, now_us);
         }
-        self.last_us / 1000
+        self.offset.to_log(self.estimate_us / 1000)
     }
 
-    /// The milliseconds by which the wall clock is ahead of this clock. Negative if it is behind.
+    /// Returns the offset to replicate, if the wall clock has been stepped.
+    pub(crate) fn step(&mut self, clock: &dyn Clock) -> Option<ClockOffset> {
+        let (log_ms, wall_ms) = (self.now_ms(clock), clock.wall_ms());
+        let is_stepped = wall_ms.abs_diff(self.estimate_us / 1000) > STEP_MS
+            && self.near?.confirms(wall_ms, clock.boottime());
+        // After a step has been undone, the rest of the difference is mere drift.
+        let wall_ms = if wall_ms.abs_diff(log_ms) <= STEP_MS { log_ms } else { wall_ms };
+        is_stepped.then_some(ClockOffset { log_ms, wall_ms })
+    }
+
+    /// Continues from the result of [`TimestampClock::step`], which has been proposed.
+    pub(crate) fn adopt(&mut self, offset: ClockOffset) {
+        (self.offset, self.estimate_us) = (offset, offset.wall_ms.saturating_mul(1000));
+    }
+
+    /// The milliseconds by which the wall clock is ahead of the timestamps. Negative if it is behind.
     pub(crate) fn wall_ahead_ms(&self, clock: &dyn Clock) -> i64 {
-        let now_us = self.at(clock.boottime(), clock).unwrap_or(self.last_us);
-        clock.wall_ms().cast_signed().saturating_sub((now_us / 1000).cast_signed())
+        let wall_ms = clock.wall_ms();
+        let now_us = self.at(clock.boottime(), wall_ms).unwrap_or(self.estimate_us);
+        wall_ms.cast_signed().saturating_sub(self.offset.to_log(now_us / 1000).cast_signed())
     }
 
-    /// Returns this clock's time at `now`, or `None` if too little time has passed to advance it.
-    fn at(&self, now: Mono, clock: &dyn Clock) -> Option<u64> {
-        let trusts = |found: WallClockReading| found.is_trusted && now.since(found.at) < LATELY;
-        let faster = if self.near.is_some_and(trusts) { TRUSTED_PERCENT } else { SLEW_PERCENT };
-        let (slowest, fastest) = followed(self.last_us, self.read_at, now, faster);
-        let wall_us = clock.wall_ms().saturating_mul(1000);
-        (slowest > self.last_us).then(|| wall_us.clamp(slowest, fastest))
+    /// Returns the estimate at `now`, or `None` if too little time has passed to advance it.
+    fn at(&self, now: Mono, wall_ms: u64) -> Option<u64> {
+        let (slowest, fastest) = followed(self.estimate_us, self.read_at, now);
+        (slowest > self.estimate_us).then(|| wall_ms.saturating_mul(1000).clamp(slowest, fastest))
     }
 }
 
-/// The lowest and highest value at `now` of a timestamp that was `from_us` at `since`. It may run
-/// `faster` percent faster than real time.
-fn followed(from_us: u64, since: Mono, now: Mono, faster: u64) -> (u64, u64) {
+/// Guesses whether a reboot has undone the recorded step, from the wall clock and its conversion to
+/// the log's time. In doubt, the earlier time wins, because the later one could expire all keys.
+fn is_undone(highest_ms: u64, wall_ms: u64, converted_ms: u64) -> bool {
+    const DOWNTIME_MS_MAX: u64 = 24 * 60 * 60 * 1000;
+    if converted_ms > wall_ms {
+        wall_ms + STEP_MS >= highest_ms || converted_ms > highest_ms + DOWNTIME_MS_MAX
+    } else {
+        converted_ms + STEP_MS < highest_ms
+    }
+}
+
+/// The lowest and highest value at `now` of an estimate that was `from_us` at `since`.
+fn followed(from_us: u64, since: Mono, now: Mono) -> (u64, u64) {
     let passed_us = u64::try_from(now.since(since).as_micros()).unwrap_or(u64::MAX);
-    let part = |percent: u64| passed_us.saturating_mul(percent) / 100;
-    let slowest = from_us.saturating_add(passed_us - part(SLEW_PERCENT).min(passed_us));
-    (slowest, from_us.saturating_add(passed_us.saturating_add(part(faster))))
+    let slew_us = passed_us.saturating_mul(SLEW_PERCENT) / 100;
+    let exact_us = from_us.saturating_add(passed_us);
+    (exact_us - slew_us, exact_us.saturating_add(slew_us))
 }
 
 #[cfg(test)]
@@ -179,7 +218,7 @@ mod tests {
     fn a_new_leader_gives_no_timestamp_below_its_log() {
         let (manual_clock, mut timestamps) = (ManualClock::default(), TimestampClock::default());
         set(&manual_clock, 0, 5_000);
-        timestamps.lead_from(9_000, &manual_clock);
+        timestamps.lead_from(9_000, ClockOffset::default(), &manual_clock);
         assert_eq!(timestamps.now_ms(&manual_clock), 9_000);
         set(&manual_clock, 1_000, 6_000);
         assert_eq!(
@@ -193,7 +232,7 @@ mod tests {
     fn a_wall_clock_that_jumps_ahead_is_followed_slowly() {
         let (manual_clock, mut timestamps) = (ManualClock::default(), TimestampClock::default());
         set(&manual_clock, 0, 10_000);
-        timestamps.lead_from(0, &manual_clock);
+        timestamps.lead_from(0, ClockOffset::default(), &manual_clock);
         set(&manual_clock, 1_000, 3_600_000);
         assert_eq!(timestamps.now_ms(&manual_clock), 11_100);
     }
@@ -202,7 +241,7 @@ mod tests {
     fn a_wall_clock_that_jumps_back_never_turns_timestamps_back() {
         let (manual_clock, mut timestamps) = (ManualClock::default(), TimestampClock::default());
         set(&manual_clock, 0, 10_000);
-        timestamps.lead_from(0, &manual_clock);
+        timestamps.lead_from(0, ClockOffset::default(), &manual_clock);
         set(&manual_clock, 100, 0);
         assert_eq!(timestamps.now_ms(&manual_clock), 10_090);
     }
@@ -215,7 +254,7 @@ mod tests {
             set(&manual_clock, 0, 1_000_000);
             timestamps.found_near(1_000_000, manual_clock.boottime(), PeerClockAgreement::Majority);
             set(&manual_clock, 100, jumped_ms);
-            timestamps.lead_from(0, &manual_clock);
+            timestamps.lead_from(0, ClockOffset::default(), &manual_clock);
             let began_ms = timestamps.now_ms(&manual_clock);
             assert!((1_000_089..=1_000_111).contains(&began_ms), "{began_ms}");
         }
@@ -225,7 +264,7 @@ mod tests {
     fn a_steady_wall_clock_is_kept_exactly() {
         let (manual_clock, mut timestamps) = (ManualClock::default(), TimestampClock::default());
         set(&manual_clock, 0, 10_000);
-        timestamps.lead_from(0, &manual_clock);
+        timestamps.lead_from(0, ClockOffset::default(), &manual_clock);
         for step in 1..100 {
             set(&manual_clock, step * 7, 10_000 + step * 7);
             assert_eq!(timestamps.now_ms(&manual_clock), 10_000 + step * 7);
@@ -238,42 +277,103 @@ mod tests {
     fn time_that_passed_in_sleep_has_passed() {
         let (manual_clock, mut timestamps) = (ManualClock::default(), TimestampClock::default());
         set(&manual_clock, 0, 10_000);
-        timestamps.lead_from(0, &manual_clock);
+        timestamps.lead_from(0, ClockOffset::default(), &manual_clock);
         set(&manual_clock, 1_000, 11_000 + 8 * HOUR_MS);
         manual_clock.slept_ms.store(8 * HOUR_MS, Ordering::Relaxed);
         assert_eq!(timestamps.now_ms(&manual_clock), 11_000 + 8 * HOUR_MS);
     }
 
-    /// Simulates a leader for `minutes`. Its wall clock is set ahead by `ahead_ms` at the start,
-    /// and is read every second. Returns how far the wall clock is then ahead of the timestamps.
-    fn left_after(minutes: u64, ahead_ms: u64, clock_agreement: PeerClockAgreement) -> i64 {
+    const START_MS: u64 = 1_000 * HOUR_MS;
+
+    /// Simulates a leader for `minutes`. Its wall clock is stepped by `step_ms` at the start, and is
+    /// read every second. Returns how far the wall clock is then ahead of the timestamps, and the
+    /// number of offsets that the leader has proposed.
+    fn after(minutes: u64, step_ms: i64, agreement: PeerClockAgreement) -> (i64, u32) {
         let (manual_clock, mut timestamps) = (ManualClock::default(), TimestampClock::default());
-        set(&manual_clock, 0, 1_000_000);
-        timestamps.found_near(1_000_000, manual_clock.boottime(), clock_agreement);
-        timestamps.lead_from(0, &manual_clock);
-        let mut last = 0;
-        for second in 1..=minutes * 60 {
-            set(&manual_clock, second * 1000, 1_000_000 + second * 1000 + ahead_ms);
-            timestamps.found_near(manual_clock.wall_ms(), manual_clock.boottime(), clock_agreement);
+        set(&manual_clock, 0, START_MS);
+        timestamps.lead_from(0, ClockOffset::default(), &manual_clock);
+        let (mut last, mut offsets) = (START_MS, 0);
+        for ms in (1..=minutes * 60).map(|second| second * 1000) {
+            set(&manual_clock, ms, (START_MS + ms).saturating_add_signed(step_ms));
+            timestamps.found_near(manual_clock.wall_ms(), manual_clock.boottime(), agreement);
+            if let Some(offset) = timestamps.step(&manual_clock) {
+                timestamps.adopt(offset);
+                offsets += 1;
+            }
             let timestamp = timestamps.now_ms(&manual_clock);
-            assert!(timestamp > last, "it went back");
+            assert!((last + 900..=last + 10_000).contains(&timestamp), "{last}, then {timestamp}");
             last = timestamp;
         }
-        timestamps.wall_ahead_ms(&manual_clock)
+        (timestamps.wall_ahead_ms(&manual_clock), offsets)
     }
 
     #[test]
-    fn a_wall_clock_that_was_set_by_mistake_and_put_right_soon_has_expired_little() {
-        let (day, minutes) = (24 * HOUR_MS.cast_signed(), |ms: i64| ms / 60_000);
-        assert_eq!(minutes(day - left_after(9, 24 * HOUR_MS, PeerClockAgreement::Majority)), 0);
-        assert_eq!(minutes(day - left_after(59, 24 * HOUR_MS, PeerClockAgreement::Nobody)), 5);
+    fn after_a_step_timestamps_keep_their_distance_and_then_converge_with_one_offset() {
+        let hour = HOUR_MS.cast_signed();
+        for agreement in [PeerClockAgreement::Majority, PeerClockAgreement::Nobody] {
+            assert_eq!(after(7 * 60, 8 * hour, agreement), (8 * hour - 100, 1));
+            assert_eq!(after(9 * 60, 8 * hour, agreement), (0, 1));
+            assert_eq!(after(60, -2 * hour, agreement), (100 - 2 * hour, 1));
+            assert_eq!(after(22 * 60, -2 * hour, agreement), (0, 1));
+        }
+        let slewed = (8 * hour - 12 * 60_000, 0);
+        assert_eq!(after(120, 8 * hour, PeerClockAgreement::Contradiction), slewed);
     }
 
     #[test]
-    fn timestamps_find_back_when_the_machine_was_paused_with_its_clocks() {
-        assert_eq!(left_after(70, 8 * HOUR_MS, PeerClockAgreement::Majority), 0);
-        assert_eq!(left_after(120, 8 * HOUR_MS, PeerClockAgreement::Nobody), 0);
-        let left = left_after(120, 8 * HOUR_MS, PeerClockAgreement::Contradiction);
-        assert_eq!(left, 8 * HOUR_MS.cast_signed() - 12 * 60_000);
+    fn a_step_that_no_majority_has_confirmed_is_not_recorded() {
+        let (manual_clock, mut timestamps) = (ManualClock::default(), TimestampClock::default());
+        set(&manual_clock, 0, START_MS);
+        timestamps.found_near(START_MS, manual_clock.boottime(), PeerClockAgreement::Majority);
+        timestamps.lead_from(0, ClockOffset::default(), &manual_clock);
+        set(&manual_clock, 100, START_MS + HOUR_MS);
+        assert_eq!(timestamps.step(&manual_clock), None);
+    }
+
+    #[test]
+    fn a_new_leader_continues_with_the_offset_unless_the_step_has_been_undone() {
+        for wall_ms in [START_MS - 900 * HOUR_MS, START_MS + 8 * HOUR_MS] {
+            let offset = ClockOffset { log_ms: START_MS, wall_ms };
+            for (restarted_ms, is_undone) in [(wall_ms, false), (START_MS, true)] {
+                let manual_clock = ManualClock::default();
+                let mut timestamps = TimestampClock::default();
+                set(&manual_clock, 0, restarted_ms + 5_000);
+                timestamps.found_near(
+                    restarted_ms + 5_000,
+                    Mono::default(),
+                    PeerClockAgreement::Nobody,
+                );
+                timestamps.lead_from(START_MS, offset, &manual_clock);
+                assert_eq!(timestamps.now_ms(&manual_clock), START_MS + 5_000);
+                assert_eq!(timestamps.step(&manual_clock).is_some(), is_undone);
+            }
+        }
+    }
+
+    #[test]
+    fn a_follower_that_has_seen_a_step_leads_without_a_jump_however_long_the_log_was_idle() {
+        for step_ms in [-20_000, 20_000, -7_200_000, 7_200_000] {
+            let wall_ms = START_MS.saturating_add_signed(step_ms);
+            let recorded = ClockOffset { log_ms: START_MS, wall_ms };
+            for (offset, idle_ms) in
+                [(ClockOffset::default(), 2_000), (recorded, 30_000), (recorded, 600_000)]
+            {
+                let manual_clock = ManualClock::default();
+                let mut timestamps = TimestampClock::default();
+                for (mono_ms, wall_ms) in
+                    [(0, START_MS), (0, wall_ms), (idle_ms, wall_ms + idle_ms)]
+                {
+                    set(&manual_clock, mono_ms, wall_ms);
+                    timestamps.found_near(
+                        wall_ms,
+                        manual_clock.now(),
+                        PeerClockAgreement::Majority,
+                    );
+                }
+                timestamps.lead_from(START_MS, offset, &manual_clock);
+                let error_ms = timestamps.now_ms(&manual_clock).abs_diff(START_MS + idle_ms);
+                assert!(error_ms <= 201, "{error_ms} ms off after {step_ms} and {idle_ms} ms");
+            }
+        }
     }
 }

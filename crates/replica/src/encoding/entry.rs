@@ -77,6 +77,14 @@ pub(crate) fn put_command(out: &mut Vec<u8>, call: &Call<'_>) {
     put_call(out, call.db, call.spec, call.args);
 }
 
+/// Like [`put_command`], for an internal command with the arguments `rest` after its name.
+pub(crate) fn put_internal(out: &mut Vec<u8>, id: CommandId, rest: &[&[u8]]) {
+    let words = [&[quorate_api::command::spec(id).name.as_bytes()], rest].concat();
+    out.push(COMMAND);
+    let fits = put_words(out, 0, id, &words, &mut Vec::new());
+    assert!(fits, "an entry is far smaller than 4 GiB");
+}
+
 /// Appends the result of a script: its `reply`, encoded by [`quorate_keyspace::reply_codec`], and
 /// its `count` write commands in `calls`, each encoded by [`put_call`] or [`put_words`].
 pub(crate) fn put_tried(out: &mut Vec<u8>, reply: &[u8], count: usize, calls: &[u8]) {

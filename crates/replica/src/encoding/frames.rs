@@ -22,11 +22,13 @@ pub enum Frame {
     /// The leader has certainly not proposed the forwarded batch `number`, for the reason `why`.
     Refused { number: u64, why: ForwardRefusal },
     /// Requests a read index. If `lease` is set, the leader may rely on its lease instead of a
-    /// quorum round. The sender has voted in no term after `term`.
-    ReadAsk { number: u64, lease: bool, term: Term },
+    /// quorum round. The sender has voted in no term after `term`. `pops` is the number of
+    /// blocking pops among its reads, and is omitted if it is 0.
+    ReadAsk { number: u64, lease: bool, term: Term, pops: u64 },
     /// The leader's response to a read index request, with its clock time. Unless `term` is 0, it
-    /// also announces that `index` is committed, like a [`Frame::Committed`].
-    ReadAnswer { number: u64, index: Index, now_ms: u64, term: Term },
+    /// also announces that `index` is committed, like a [`Frame::Committed`]. `ticket` is the first
+    /// of the tickets for the request's pops, and is omitted if it is 0.
+    ReadAnswer { number: u64, index: Index, now_ms: u64, term: Term, ticket: u64 },
     /// The leader of `term` has committed up to `index`.
     Committed { index: Index, term: Term },
     /// To the leader: announce each commit to the sender immediately for a while, because the
@@ -191,9 +193,11 @@ impl Frame {
         match self {
             Self::Forward { term, number, .. } => head(1, &[term.0, *number]),
             Self::Refused { number, why } => head(2, &[*number, *why as u64]),
-            Self::ReadAsk { number, lease, term } => head(3, &[*number, (*lease).into(), term.0]),
-            Self::ReadAnswer { number, index, now_ms, term } => {
-                head(4, &[*number, index.0, *now_ms, term.0]);
+            Self::ReadAsk { number, lease, term, pops } => {
+                head(3, without_last_zero(&[*number, (*lease).into(), term.0, *pops]));
+            }
+            Self::ReadAnswer { number, index, now_ms, term, ticket } => {
+                head(4, without_last_zero(&[*number, index.0, *now_ms, term.0, *ticket]));
             }
             Self::TimestampRequest { timestamp_ms } => head(5, &[*timestamp_ms]),
             &Self::Health {
@@ -299,12 +303,14 @@ impl Frame {
                 number: reader.varint()?,
                 lease: reader.bool()?,
                 term: Term(reader.varint()?),
+                pops: varint_or_zero(&mut reader)?,
             },
             4 => Self::ReadAnswer {
                 number: reader.varint()?,
                 index: Index(reader.varint()?),
                 now_ms: reader.varint()?,
                 term: Term(reader.varint()?),
+                ticket: varint_or_zero(&mut reader)?,
             },
             5 => Self::TimestampRequest { timestamp_ms: reader.varint()? },
             6 => read_health(&mut reader)?,
@@ -418,6 +424,15 @@ pub fn read_topic(reader: &mut WireReader) -> Result<Topic, DecodeError> {
     Ok(Topic { kind, name: Bytes::copy_from_slice(&reader.bytes()?) })
 }
 
+/// Omits an optional last field, so that a member without that field can read the frame.
+fn without_last_zero(fields: &[u64]) -> &[u64] {
+    fields.strip_suffix(&[0]).unwrap_or(fields)
+}
+
+fn varint_or_zero(reader: &mut WireReader) -> Result<u64, DecodeError> {
+    if reader.left() == 0 { Ok(0) } else { reader.varint() }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -431,8 +446,8 @@ mod tests {
             Frame::Refused { number: 302, why: ForwardRefusal::NeedsSnapshot },
             Frame::Trying { number: 300 },
             Frame::Executed { number: 300, us: 25_000 },
-            Frame::ReadAsk { number: 1, lease: true, term: Term(4) },
-            Frame::ReadAnswer { number: 1, index: Index(5), now_ms: 77, term: Term(4) },
+            Frame::ReadAsk { number: 1, lease: true, term: Term(4), pops: 0 },
+            Frame::ReadAnswer { number: 1, index: Index(5), now_ms: 77, term: Term(4), ticket: 0 },
             Frame::Committed { index: Index(9), term: Term(4) },
             Frame::Watching,
             Frame::Archive { report: Bytes::from_static(b"r") },

@@ -4,8 +4,9 @@
 use quorate_api::command::{Cost, FORMAT_NEWEST, Family, Flags, format_refusal};
 use quorate_api::delivery::{consumes, is_return};
 use quorate_api::limits::{
-    ARGS_MAX, COMMAND_BYTES_MAX, DATABASES, KEY_BYTES_MAX, PIPELINE_COMMANDS_MAX,
-    TRANSACTION_COMMANDS_MAX, UNREAD_BYTES_MAX, VALUE_BYTES_MAX, WATCHES_MAX,
+    ARGS_MAX, BUFFER_POOL_BYTES_MAX, COMMAND_BYTES_MAX, DATABASES, KEY_BYTES_MAX,
+    PIPELINE_COMMANDS_MAX, TRANSACTION_COMMANDS_MAX, UNREAD_BYTES_MAX, VALUE_BYTES_MAX,
+    WATCHES_MAX,
 };
 use quorate_api::reply::ReplyCause;
 use quorate_api::{
@@ -73,7 +74,11 @@ impl Replica {
         }
         let asked = call.spec.asked_for(call.args);
         let mut demand = WriteDemand::default();
-        let kind = if asked.is_write() {
+        let kind = if asked.is_write() && self.should_rehearse(session, call) {
+            let is_planted = planted::is(PlantedBug::RehearsalSkipsBarrier);
+            let stale = is_planted.then_some(Consistency::Stale { max_staleness: None });
+            CommandKind::Read(stale.unwrap_or(Consistency::Linearizable), ReadSizeClass::Rehearsal)
+        } else if asked.is_write() {
             demand = WriteDemand::of_command(asked, call.args);
             if self.keyspace().indexes_words_of(call.db, asked, call.args) {
                 demand.add_indexing(call.args);
@@ -149,10 +154,12 @@ impl Replica {
             });
             let read_cost = self.with_view(session, read_cost);
             CommandKind::Read(self.consistency(session, Consistency::Configured), read_cost)
+        } else if staging::is_staged(self, transaction) {
+            CommandKind::Staged
         } else {
             CommandKind::Write
         };
-        if let Some(refusal) = self.transaction_refusal(transaction) {
+        if let Some(refusal) = self.transaction_refusal(transaction, kind) {
             return session.refuse(refusal);
         }
         let searches = |call: &OwnedCall| call.spec.family == Family::Search && call.spec.is_read();
@@ -295,7 +302,11 @@ impl Replica {
         any
     }
 
-    fn transaction_refusal(&self, transaction: &Transaction) -> Option<quorate_api::Answer> {
+    fn transaction_refusal(
+        &self,
+        transaction: &Transaction,
+        kind: CommandKind,
+    ) -> Option<quorate_api::Answer> {
         if let Some(failure) = self.failure() {
             return Some(Err(failure));
         }
@@ -303,10 +314,9 @@ impl Replica {
         if calls.len() > TRANSACTION_COMMANDS_MAX || transaction.watches.len() > WATCHES_MAX {
             return Some(Ok(Reply::err("too many commands in one transaction")));
         }
-        let bytes: usize = calls.iter().map(|call| call.args.as_args().payload_bytes()).sum();
-        // Watched keys count too, because they go into the same entry.
-        let watched: usize = transaction.watches.iter().map(|watch| watch.key.len()).sum();
-        if bytes + watched > COMMAND_BYTES_MAX {
+        let bytes_max =
+            if kind == CommandKind::Staged { BUFFER_POOL_BYTES_MAX / 2 } else { COMMAND_BYTES_MAX };
+        if staging::transaction_bytes(transaction) > bytes_max {
             return Some(Ok(ReplyCause::TransactionTooLarge.reply()));
         }
         let may_repeat = transaction.idempotency.is_some();
@@ -440,7 +450,7 @@ impl Replica {
             CommandKind::Staged => {
                 let mut part = Vec::new();
                 encode(&mut part);
-                self.staging.stage(on, &mut self.writes, reply_handle, &part);
+                self.staging.stage(on, &mut self.writes, reply_handle, part);
             }
             CommandKind::Read(consistency, _) => {
                 self.reads.take_in(on, consistency, reply_handle, encode);

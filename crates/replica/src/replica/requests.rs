@@ -404,7 +404,11 @@ impl Replica {
 
     /// Executes the reads whose read index has been applied.
     pub fn serve_reads(&mut self) -> Result<bool, FatalError> {
-        self.reads.serve(&mut self.local, &mut self.scripts, &self.apply_queue)
+        let any = self.reads.serve(&mut self.local, &mut self.scripts, &self.apply_queue)?;
+        for (batch, now_ms) in std::mem::take(&mut self.reads.rehearsals) {
+            self.rehearse(batch, now_ms)?;
+        }
+        Ok(any)
     }
 
     /// Handles a piece of the leader's snapshot. Returns true if `NodeEffect::PieceTaken` will

@@ -254,8 +254,8 @@ impl Replica {
     pub fn begin_to_lead(&mut self) {
         self.local.dispel_doubts();
         self.local.disk_share.no_space_at = None;
-        let highest_ms = self.keyspace().timestamp_ms();
-        self.local.timestamp.lead_from(highest_ms, &*self.local.env.clock);
+        let (highest_ms, offset) = (self.keyspace().timestamp_ms(), self.keyspace().clock_offset());
+        self.local.timestamp.lead_from(highest_ms, offset, &*self.local.env.clock);
         self.tickets().call_for_all_tickets();
     }
 

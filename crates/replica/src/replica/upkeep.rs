@@ -174,12 +174,12 @@ impl Replica {
                 self.receive_forwarded(from, term, number, parts);
             }
             Frame::Refused { number, why } => self.forward_refused(from, number, why),
-            Frame::ReadAsk { number, lease, term } => {
-                reads.read_asked(on, ReadIndexWaiter { node: from, number }, lease, term);
+            Frame::ReadAsk { number, lease, term, pops } => {
+                reads.read_asked(on, ReadIndexWaiter { node: from, number, pops }, lease, term);
             }
-            Frame::ReadAnswer { number, index, now_ms, term } => {
+            Frame::ReadAnswer { number, index, now_ms, term, ticket } => {
                 on.group.iter_mut().for_each(|group| group.learn_commit(index, term));
-                reads.read_answered(on, (from, number), index, now_ms);
+                reads.read_answered(on, (from, number), index, now_ms, ticket);
             }
             Frame::Committed { index, term } => {
                 on.links.commits.record_announcement(index);

@@ -36,6 +36,14 @@ pub(crate) fn apply(
     part: &Part,
 ) -> Result<Reply, ApplyError> {
     match part {
+        Part::Command(one) if one.spec.id == CommandId::StageRun => {
+            let effects = keyspace.take_staged(parts.args(one))?.unwrap_or_default();
+            let mut staged = PartDecoder::bare(&effects, Vec::new());
+            match staged.next()? {
+                Some(part @ Part::Tried { .. }) => apply(keyspace, &staged, &part),
+                _ => Err(staged.wrong("expected the effects of a script").into()),
+            }
+        }
         Part::Command(one) => Ok(command(keyspace, parts, one)?),
         Part::Transaction { watches, commands } => {
             let calls = commands.iter().map(|one| (one.db, one.spec, parts.args(one)));

@@ -23,6 +23,7 @@ use crate::encoding::presentation::TopologySettings;
 use crate::encoding::shards::{GroupShardingRole, Layout};
 use crate::encoding::split::{ShardSplitPhase, SplitConfChange};
 use crate::encoding::taken_over::ReplacedClusters;
+use crate::encoding::tickets;
 use crate::state::carry;
 use crate::state::catalog::Catalog;
 use crate::state::error::ApplyError;
@@ -609,7 +610,10 @@ impl StateMachine {
                 self.blocking_results += 1;
             } else if blocked_on(command.spec, parts.args(command)).is_some() {
                 return Ok(ApplyOutput::Waits {
-                    ticket: self.keyspace.last_revision(),
+                    ticket: tickets::of_logged(
+                        self.keyspace.last_revision(),
+                        self.catalog.format(),
+                    ),
                     part: bytes,
                 });
             }

@@ -57,7 +57,10 @@ impl Session {
         let queued = match &mut self.multi {
             // As in Redis, a transaction that will fail keeps no more commands.
             Some(multi) if multi.aborted => Ok(()),
-            Some(multi) => multi.queue(spec, of, args, self.watches.bytes()),
+            Some(multi) => {
+                let bytes_max = self.server.shared.pool.transaction_bytes_max();
+                multi.queue(spec, of, args, (self.watches.bytes(), bytes_max))
+            }
             None => Ok(()),
         };
         if let Err(reply) = queued {

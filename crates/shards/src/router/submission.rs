@@ -104,9 +104,10 @@ impl Parts {
     }
 }
 
-// Every peer can decode the commands of format 6. The router must refuse newer commands until the
-// cluster has their format, because a node closes a shared link on which a command is unknown.
-const _: () = assert!(FORMAT_NEWEST == 6);
+// Every peer can decode the commands of format 6, and those of format 7 are never routed. The
+// router must refuse newer commands until the cluster has their format, because a node closes a
+// shared link on which a command is unknown.
+const _: () = assert!(FORMAT_NEWEST == 7);
 
 /// Returns which side of the planned split would execute `work`.
 #[cold]

@@ -83,3 +83,68 @@ fn keys_expire_by_the_time_that_passed_in_sleep() {
     // A timestamp may be late by a part of a millisecond.
     assert!((0..=1).contains(&sim.status(sim.leader().unwrap()).clock_ahead_ms));
 }
+
+fn number(sim: &mut Sim, node: u64, words: &[&str]) -> i64 {
+    match sim.ask(node, words).0 {
+        Frame::Int(number) => number,
+        other => panic!("{words:?}: {other:?}"),
+    }
+}
+
+/// Returns the first number of a script's reply.
+fn by_script(sim: &mut Sim, node: u64, script: &str) -> i64 {
+    number(sim, node, &["EVAL", &format!("return tonumber(string.match({script}, '%d+'))"), "0"])
+}
+
+/// Asserts that absolute times agree with `TIME`, and returns the deadline of the key `session`.
+fn check_absolute_times(sim: &mut Sim, node: u64) -> i64 {
+    let now_s = by_script(sim, node, "redis.call('TIME')[1]");
+    let wall_ms = sim.world.env(sim.host(node)).unwrap().clock.wall_ms().cast_signed();
+    assert!((now_s - wall_ms / 1000).abs() <= 1, "a script's TIME is {now_s}, at {wall_ms}");
+    let (deadline, soon) = ((now_s + 1800).to_string(), (now_s + 3).to_string());
+    assert_eq!(sim.ask(node, &["SET", "session", "v", "EXAT", &deadline]).0, ok());
+    let left = number(sim, node, &["TTL", "session"]);
+    assert!((1798..=1800).contains(&left), "node {node}: {left} s are left");
+    assert_eq!(number(sim, node, &["EXPIRETIME", "session"]), now_s + 1800);
+    sim.ask(node, &["HSET", "h", "f", "v"]);
+    sim.ask(node, &["HEXPIREAT", "h", &deadline, "FIELDS", "1", "f"]);
+    assert_eq!(
+        by_script(sim, node, "redis.call('HEXPIRETIME', 'h', 'FIELDS', 1, 'f')[1]"),
+        now_s + 1800
+    );
+    sim.ask(node, &["DEL", "stream"]);
+    let id_ms = by_script(sim, node, "redis.call('XADD', 'stream', '*', 'f', 'v')");
+    assert!((id_ms / 1000 - now_s).abs() <= 1, "a new ID is {id_ms} at {now_s}");
+    assert_eq!(sim.ask(node, &["SET", "past", "v", "EXAT", &(now_s - 2).to_string()]).0, ok());
+    assert_eq!(sim.ask(node, &["SET", "brief", "v", "EXAT", &soon]).0, ok());
+    assert_eq!(number(sim, node, &["EXISTS", "past", "brief"]), 1);
+    sim.run_for(Duration::from_secs(4));
+    assert_eq!(number(sim, node, &["EXISTS", "brief"]), 0);
+    now_s + 1800
+}
+
+#[test]
+fn after_a_correction_absolute_times_follow_the_wall_clock_and_earlier_ttls_stay() {
+    for (seed, (nodes, step_ms)) in (0..).zip([
+        (1, -TWO_HOURS_MS),
+        (1, 4 * TWO_HOURS_MS),
+        (3, -TWO_HOURS_MS),
+        (3, TWO_HOURS_MS),
+    ]) {
+        let mut sim = Sim::new(seed, nodes);
+        assert_eq!(sim.ask(nodes, &["SET", "old", "v", "EX", "3600"]).0, ok());
+        by_script(&mut sim, nodes, "redis.call('TIME')[1] .. redis.call('INCR', 'n')");
+        (1..=nodes).for_each(|number| sim.world.jump_clock(sim.host(number), step_ms));
+        // Several nodes must first exchange their clock readings.
+        sim.run_for(Duration::from_secs(if nodes == 1 { 0 } else { 5 }));
+        let deadline = check_absolute_times(&mut sim, nodes);
+        (1..=nodes).for_each(|number| sim.stop(number, KillMode::Power));
+        sim.run_for(Duration::from_secs(60));
+        (1..=nodes).for_each(|number| sim.start(number));
+        sim.until("a leader", |sim| sim.leader().is_some());
+        assert_eq!(number(&mut sim, nodes, &["EXPIRETIME", "session"]), deadline, "seed {seed}");
+        let left = number(&mut sim, nodes, &["TTL", "old"]);
+        assert!((3_500..=3_540).contains(&left), "seed {seed}: {left} s are left");
+        check_absolute_times(&mut sim, nodes);
+    }
+}

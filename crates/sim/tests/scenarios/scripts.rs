@@ -221,3 +221,56 @@ fn the_rest_of_a_batch_does_not_run_after_its_member_has_heard_that_the_batch_wa
     sim.run_for(Duration::from_secs(1));
     assert_eq!(sim.ask(follower, &["LLEN", "list"]).0, Frame::Int(1));
 }
+
+/// Kills the leader at one moment after another while a script's effects are staged.
+#[test]
+fn a_staged_script_takes_effect_wholly_and_once_although_its_leader_fails() {
+    const FILL: &str = "for i = 1, 50 do redis.call('RPUSH', KEYS[1], string.rep('j', 99)) end
+        return redis.call('LLEN', KEYS[1])";
+    let mut interrupted = 0;
+    for seed in 0..12 {
+        let mut sim = Sim::with(seed, 3, |_| (), |_, it| it.staged_above_bytes = 1000, |_| ());
+        let leader = sim.leader().unwrap();
+        let (follower, before) = (leader % 3 + 1, sim.status(leader).log_last);
+        let asked = sim.begin(follower, &[&["EVAL", FILL, "1", "{q}ready"]]);
+        sim.until("some pieces", |sim| sim.status(leader).log_last > before + seed * 5);
+        interrupted += u32::from(sim.status(leader).log_last < before + 64);
+        sim.stop(leader, KillMode::Power);
+        let reply = frames(sim.answers(asked)).remove(0);
+        sim.until("a new leader", |sim| sim.leader().is_some());
+        let length = sim.ask(follower, &["LLEN", "{q}ready"]).0;
+        match reply {
+            Frame::Int(_) => assert_eq!([reply, length], [Frame::Int(50), Frame::Int(50)]),
+            _ if is_not_applied(&reply) => assert_eq!(length, Frame::Int(0), "seed {seed}"),
+            _ => assert!(matches!(length, Frame::Int(0 | 50)), "seed {seed}: {length:?}"),
+        }
+        assert_eq!(sim.ask(follower, &["EVAL", FILL, "1", "{q}other"]).0, Frame::Int(50));
+    }
+    assert!(interrupted >= 4, "only {interrupted} leaders failed between two pieces");
+}
+
+#[test]
+fn idle_workers_and_scripts_that_only_read_add_nothing_to_the_log() {
+    const POLL: &[&str] = &["EVAL", "return redis.call('LPOP', KEYS[1])", "1", "{q}mail"];
+    let mut sim = Sim::new(1, 3);
+    sim.look_at("{q}mail");
+    // The script is stored, and then marked as used.
+    (1..=3).for_each(|node| drop(sim.ask_all(node, &[POLL])));
+    (1..=3).for_each(|node| drop(sim.ask_all(node, &[POLL])));
+    sim.run_for(Duration::from_secs(5));
+    let leader = sim.leader().unwrap();
+    let before = sim.status(leader);
+    for node in 1..=3 {
+        assert_eq!(frames(sim.ask_all(node, &[POLL; 20])), vec![Frame::Nil; 20]);
+        assert_eq!(sim.ask(node, &["RPOPLPUSH", "{q}mail", "{q}taken"]).0, Frame::Nil);
+        assert!(!matches!(sim.ask(node, &["BRPOP", "{q}mail", "0.2"]).0, Frame::Error(_)));
+    }
+    let after = sim.status(leader);
+    assert_eq!(after.writes, before.writes);
+    assert!(after.log_last <= before.log_last + 1, "only housekeeping may add an entry");
+    // A pipeline keeps its order when one of its rehearsals finds an element.
+    sim.ask(leader, &["RPUSH", "{q}mail", "a", "b"]);
+    let replies = frames(sim.ask_all(leader % 3 + 1, &[POLL, POLL, POLL, &["LLEN", "{q}mail"]]));
+    let job = |name: &str| Frame::Bulk(name.into());
+    assert_eq!(replies, [job("a"), job("b"), Frame::Nil, Frame::Int(0)]);
+}

@@ -12,6 +12,7 @@ use quorate_engine::{
 };
 
 use super::{Meter, WorkDone, records_in};
+use crate::layout::{space, system_space};
 
 /// The maximum memory overhead of a record in addition to its bytes, in an engine or in a reply.
 const OVERHEAD_BYTES: usize = 128;
@@ -76,12 +77,27 @@ impl MeteredEngine {
     }
 
     pub(crate) fn net_growth(&self) -> Result<u64, EngineError> {
+        let size = |key: &[u8], value: usize| key.len() + value + OVERHEAD_BYTES;
         let (mut added, mut replaced, mut records) = (0, 0, 0);
+        let (orphan_prefix, mut orphans) = (system_space::orphan_prefix(), Vec::new());
         let is_known = self.engine.visit_changes(&mut |key, before, after| {
-            let size = |value: Option<usize>| value.map_or(0, |it| key.len() + it + OVERHEAD_BYTES);
-            (added, replaced) = (added + size(after), replaced + size(before));
+            added += after.map_or(0, |value| size(key, value));
+            replaced += before.map_or(0, |value| size(key, value));
             records += 2;
+            if before.is_none() && after.is_some() && key.starts_with(orphan_prefix.as_slice()) {
+                orphans.push(key.to_vec());
+            }
         })?;
+        // The elements of a removed collection stay until housekeeping clears them, but they are
+        // as good as freed. Count no more of them than it takes to offset the added bytes.
+        for orphan in orphans {
+            let (object, part) = system_space::parts_of_orphan_key(&orphan)?;
+            let elements = space::sub(object, part);
+            self.engine.visit(elements.as_slice(), &elements.end(), &mut |key, value| {
+                (replaced, records) = (replaced + size(key, value.len()), records + 1);
+                if replaced < added { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+            })?;
+        }
         self.meter.add(WorkDone { records, excess: records });
         Ok(if is_known { added.saturating_sub(replaced) as u64 } else { u64::MAX })
     }

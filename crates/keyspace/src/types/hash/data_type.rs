@@ -8,6 +8,7 @@ use quorate_rdb::{self as rdb, Piece};
 
 use super::expiry::{self, ExpiredFields};
 use crate::context::applying::WriteContext;
+use crate::context::expiry::{Now, TimeBase};
 use crate::context::number;
 use crate::context::reading::ReadContext;
 use crate::context::stop::{EarlyExit, Outcome};
@@ -49,7 +50,7 @@ fn content(on: &ReadContext<'_>, record: &Record<'_>) -> Outcome {
         match expiry::time_at(on, record, name) {
             Ok(None) => elements.push((on.copies.reply(name), value)),
             Ok(Some(time)) => {
-                let time = Reply::Int(i64::try_from(time).unwrap_or(i64::MAX));
+                let time = Reply::Int(on.now().report(time, TimeBase::Epoch));
                 elements.push((on.copies.reply(name), Reply::Array(vec![value, time])));
             }
             Err(error) => {
@@ -74,7 +75,11 @@ fn next_piece(
         for field in &mut fields {
             field.deadline_ms = expiry::time(reader, object, &field.name)?;
         }
-        fields.retain(|field| field.deadline_ms.is_none_or(|ms| ms > cursor.now_ms));
+        let Now { log_ms, offset } = cursor.now;
+        fields.retain(|field| field.deadline_ms.is_none_or(|ms| ms > log_ms));
+        for field in &mut fields {
+            field.deadline_ms = field.deadline_ms.map(|ms| offset.to_wall(ms));
+        }
     }
     Ok(Some(Piece::Hash(fields)))
 }
@@ -94,6 +99,7 @@ fn restore(
     while let (Some(name), Some(value)) = (rest.next(), rest.next()) {
         let time = if elements.has_times { rest.next() } else { None };
         let time = time.and_then(number::parse_u64).filter(|time| *time > 0);
+        let time = time.map(|time| on.now().offset.to_log(time));
         if has_passed(on, time) {
             continue;
         }

@@ -68,7 +68,7 @@ pub(super) fn deadline(on: &WriteContext<'_>, time: Time<'_>) -> Result<u64, Ear
     if number::parse(time.text).is_some_and(|number| number < 0) {
         return Err(Reply::err("invalid expire time, must be >= 0").into());
     }
-    Ok(u64::try_from(time.any(on.now_ms, on.name)?).unwrap_or(0))
+    time.any(on.now(), on.name)
 }
 
 /// HEXPIRE, HPEXPIRE, HEXPIREAT, HPEXPIREAT key time [NX | XX | GT | LT] FIELDS numfields field
@@ -92,14 +92,13 @@ pub(crate) fn hexpire(on: &mut WriteContext<'_>, id: CommandId, args: Args<'_>) 
     let conditions = Conditions::parse(condition.into_iter())?;
     let fields = fields_before(args, named, NO_FIELDS)?;
     let expire_ms = deadline(on, Time { text: args.at(2), unit, origin })?;
-    let when = expire_ms.cast_signed();
     let mut hash = Editor::open(on, args.at(1), Kind::Hash)?;
     let mut replies = Vec::new();
     for field in fields {
         expiry::settle(on, &mut hash, field)?;
         let outcome = if hash.get(on, field)?.is_none() {
             NO_FIELD
-        } else if !conditions.hold(expiry::time_in(on, &hash, field)?, when) {
+        } else if !conditions.hold(expiry::time_in(on, &hash, field)?, expire_ms) {
             0
         } else if expire_ms <= on.expiry_clock() {
             expiry::forget(on, &mut hash, field)?;
@@ -144,14 +143,14 @@ pub(crate) fn httl(on: &ReadContext<'_>, id: CommandId, args: Args<'_>) -> Outco
     };
     let (hash, gone) = (Dictionary::of(on.reader, &record)?, ExpiredFields::of(on, &record));
     let is_absolute = matches!(id, CommandId::Hexpiretime | CommandId::Hpexpiretime);
+    let origin = if is_absolute { TimeBase::Epoch } else { TimeBase::Timestamp };
     let in_seconds = matches!(id, CommandId::Httl | CommandId::Hexpiretime);
     let mut replies = Vec::new();
     for field in fields {
         let time = if hash.get(field)?.is_none() || gone.has(field)? {
             NO_FIELD
         } else if let Some(expire_ms) = expiry::time_at(on, &record, field)? {
-            let ms = if is_absolute { expire_ms } else { expire_ms.saturating_sub(on.now_ms) };
-            let ms = i64::try_from(ms).unwrap_or(i64::MAX);
+            let ms = on.now().report(expire_ms, origin);
             if in_seconds { rounded_seconds(ms) } else { ms }
         } else {
             NO_TIME

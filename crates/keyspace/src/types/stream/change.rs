@@ -96,7 +96,7 @@ pub(super) fn xadd(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
         let text = "The stream has exhausted the last possible ID, unable to add more items";
         return Ok(Reply::err(text));
     }
-    let Some(id) = wanted.behind(last, on.now_ms) else {
+    let Some(id) = wanted.behind(last, on.now().wall_ms()) else {
         let text = "The ID specified in XADD is equal or smaller than the target stream top item";
         return Ok(Reply::err(text));
     };

@@ -66,7 +66,7 @@ impl ClaimOptions {
             return Ok(ClaimOutcome::Deleted);
         };
         let is_ripe = match old {
-            Some(old) => old.idle_ms(on.now_ms) >= self.idle_ms,
+            Some(old) => old.idle_ms(on.now().wall_ms()) >= self.idle_ms,
             None => self.force,
         };
         if !is_ripe {
@@ -79,7 +79,7 @@ impl ClaimOptions {
         let count = self.count.unwrap_or(again);
         let new = PendingEntry { consumer, delivered_ms: self.delivered_ms, count };
         sharing.give(on, id, old, new)?;
-        sharing.consumer(on, consumer)?.active_ms = Some(on.now_ms);
+        sharing.consumer(on, consumer)?.active_ms = Some(on.now().wall_ms());
         let told = if self.only_ids { id.reply() } else { self.returned.add(on, &entry)? };
         Ok(ClaimOutcome::Claimed(told))
     }
@@ -92,7 +92,7 @@ pub(super) fn xclaim(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
     let Some(mut sharing) = group_of(on, &stream, args.at(2))? else {
         return Err(no_key_or_group(args.at(1), args.at(2), ""));
     };
-    let now_ms = on.now_ms;
+    let now_ms = on.now().wall_ms();
     let mut claim = ClaimOptions {
         idle_ms: ClaimOptions::idle_ms(args.at(4), "XCLAIM")?,
         delivered_ms: now_ms,
@@ -151,7 +151,7 @@ pub(super) fn xclaim(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
 pub(super) fn xautoclaim(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
     let mut claim = ClaimOptions {
         idle_ms: ClaimOptions::idle_ms(args.at(4), "XAUTOCLAIM")?,
-        delivered_ms: on.now_ms,
+        delivered_ms: on.now().wall_ms(),
         count: None,
         only_ids: false,
         force: false,

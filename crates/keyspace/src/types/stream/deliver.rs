@@ -119,7 +119,8 @@ fn claim_and_deliver(
         }
         entry
     };
-    let (group, now_ms, idle_ms) = (sharing.group.number, on.now_ms, request.claim_ms.unwrap_or(0));
+    let (group, now_ms, idle_ms) =
+        (sharing.group.number, on.now().wall_ms(), request.claim_ms.unwrap_or(0));
     let is_idle = |pending: &PendingEntry| pending.idle_ms(now_ms) >= idle_ms;
     let mut idle = sharing.groups(on).pending_in(group, Range::ALL, usize::MAX, is_idle)?;
     idle.sort_by_key(|(_, pending)| pending.delivered_ms);
@@ -168,11 +169,11 @@ fn deliver(
         // The entry may already be pending, because XGROUP SETID can move the group's last ID
         // backwards.
         let old = sharing.pending(on, entry.id)?;
-        let new = PendingEntry { consumer, delivered_ms: on.now_ms, count: 1 };
+        let new = PendingEntry { consumer, delivered_ms: on.now().wall_ms(), count: 1 };
         sharing.give(on, entry.id, old, new)?;
     }
     if !entries.is_empty() && !request.no_ack {
-        sharing.consumer(on, consumer)?.active_ms = Some(on.now_ms);
+        sharing.consumer(on, consumer)?.active_ms = Some(on.now().wall_ms());
     }
     Ok(told)
 }
@@ -199,8 +200,11 @@ fn deliver_again(
             continue;
         };
         told.push(returned.add(on, &entry)?);
-        let new =
-            PendingEntry { delivered_ms: on.now_ms, count: old.count.saturating_add(1), ..old };
+        let new = PendingEntry {
+            delivered_ms: on.now().wall_ms(),
+            count: old.count.saturating_add(1),
+            ..old
+        };
         sharing.give(on, id, Some(old), new)?;
     }
     Ok(Reply::Array(told))

@@ -125,7 +125,7 @@ fn consumers(on: &ReadContext<'_>, stream: &View<'_>, args: Args<'_>) -> Outcome
         let [name, key] = [args.at(3), args.at(2)].map(String::from_utf8_lossy);
         return Err(no_group(format!("No such consumer group '{name}' for key name '{key}'")));
     };
-    let since = |time: u64| count(on.now_ms.saturating_sub(time));
+    let since = |time: u64| count(on.now().wall_ms().saturating_sub(time));
     let consumers = groups.consumers(group.number)?.into_iter().map(|consumer| {
         map([
             ("name", Reply::Bulk(consumer.name.into())),

@@ -88,7 +88,8 @@ fn listed(
     const LISTED_BYTES: usize = 320;
     let listed = most.min(usize::try_from(group.pending).unwrap_or(usize::MAX));
     on.budgeted.keep(listed.saturating_mul(LISTED_BYTES))?;
-    let is_idle = |pending: &super::group::PendingEntry| pending.idle_ms(on.now_ms) >= idle_ms;
+    let is_idle =
+        |pending: &super::group::PendingEntry| pending.idle_ms(on.now().wall_ms()) >= idle_ms;
     let found = match consumer {
         None => groups.pending_in(group.number, range, most, is_idle)?,
         Some(name) => match groups.number_of(group.number, name)? {
@@ -108,7 +109,8 @@ fn listed(
             }
         };
         let is_given_back = pending.delivered_ms == 0 && name == Reply::Bulk(NOBODY.into());
-        let idle = if is_given_back { Reply::Int(-1) } else { count(pending.idle_ms(on.now_ms)) };
+        let idle =
+            if is_given_back { Reply::Int(-1) } else { count(pending.idle_ms(on.now().wall_ms())) };
         told.push(Reply::Array(vec![id.reply(), name, idle, count(pending.count)]));
     }
     Ok(Reply::Array(told))

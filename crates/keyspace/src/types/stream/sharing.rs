@@ -85,7 +85,7 @@ impl<'a> GroupEditor<'a> {
     /// The number of the consumer called `name`, which is created if necessary. Notes that it was
     /// seen now.
     pub(super) fn see(&mut self, on: &mut WriteContext<'_>, name: &[u8]) -> Result<u32, EarlyExit> {
-        let now_ms = on.now_ms;
+        let now_ms = on.now().wall_ms();
         if let Some(consumer) = self.find(on, name)? {
             consumer.seen_ms = now_ms;
             return Ok(consumer.number);

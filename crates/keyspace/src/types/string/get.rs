@@ -49,7 +49,7 @@ pub(crate) fn getex(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
     let expire_ms = match expiry {
         Expiry::Unsaid | Expiry::Keep => old.expire_ms(),
         Expiry::Persist => None,
-        Expiry::At(time) => Some(time.positive(on.now_ms, on.name)?),
+        Expiry::At(time) => Some(time.positive(on.now(), on.name)?),
     };
     let value = old.value();
     // Without a change, the revision stays the same: a plain GETEX must not abort transactions that

@@ -6,7 +6,7 @@ use quorate_engine::EngineError;
 
 use super::options::{Condition, Expiry, SetOptions};
 use crate::context::applying::{Lifetime, WriteContext};
-use crate::context::expiry::{Time, TimeBase, Unit};
+use crate::context::expiry::{Now, Time, TimeBase, Unit};
 use crate::context::number;
 use crate::context::stop::{EarlyExit, Outcome, wrong_arity};
 use crate::layout::record::Record;
@@ -23,9 +23,9 @@ pub(crate) fn is_unconditional(args: Args<'_>) -> bool {
 }
 
 #[inline]
-fn lifetime(expiry: Expiry<'_>, now_ms: u64, name: &str) -> Result<Lifetime, EarlyExit> {
+fn lifetime(expiry: Expiry<'_>, now: Now, name: &str) -> Result<Lifetime, EarlyExit> {
     Ok(match expiry {
-        Expiry::At(time) => Lifetime::Until(time.positive(now_ms, name)?),
+        Expiry::At(time) => Lifetime::Until(time.positive(now, name)?),
         Expiry::Keep => Lifetime::Kept,
         Expiry::Unsaid | Expiry::Persist => Lifetime::Endless,
     })
@@ -37,7 +37,7 @@ pub(crate) fn set(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
     if matches!(options.condition, Condition::Compared(it) if !it.is_known_in(on.store.format())) {
         return Ok(Reply::syntax());
     }
-    let lifetime = lifetime(options.expiry, on.now_ms, "SET")?;
+    let lifetime = lifetime(options.expiry, on.now(), "SET")?;
     let value = args.at(2);
     WriteContext::check_length(value.len())?;
     let place = on.place(args.at(1));
@@ -86,7 +86,7 @@ pub(crate) fn setnx(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
 pub(crate) fn setex(on: &mut WriteContext<'_>, id: CommandId, args: Args<'_>) -> Outcome {
     let unit = if id == CommandId::Setex { Unit::Seconds } else { Unit::Milliseconds };
     let time = Time { text: args.at(2), unit, origin: TimeBase::Timestamp };
-    let expire_ms = time.positive(on.now_ms, on.name)?;
+    let expire_ms = time.positive(on.now(), on.name)?;
     WriteContext::check_length(args.at(3).len())?;
     let place = on.place(args.at(1));
     let old = on.find_brief(&place)?;
@@ -159,7 +159,7 @@ pub(crate) fn msetex(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
     if options.wants_string() {
         return Ok(Reply::syntax());
     }
-    let lifetime = lifetime(options.expiry, on.now_ms, on.name)?;
+    let lifetime = lifetime(options.expiry, on.now(), on.name)?;
     let pairs = (1..=count).map(|nth| (args.at(2 * nth), args.at(2 * nth + 1)));
     pairs.clone().try_for_each(|(_, value)| WriteContext::check_length(value.len()))?;
     for (key, _) in pairs.clone().filter(|_| options.condition != Condition::None) {

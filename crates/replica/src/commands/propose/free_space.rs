@@ -98,6 +98,15 @@ pub(crate) fn memory_refusal(on: &ReplicaContext, spec: &Spec) -> Option<&'stati
 }
 
 impl GrowthAllowance {
+    pub(crate) const UNLIMITED: Self = Self {
+        below_limit: u64::MAX,
+        below_ceiling: u64::MAX,
+        for_versioned: 0,
+        evictable: 0,
+        memory: TRIAL_BYTES_MIN,
+        why: OVER_MEMORY,
+    };
+
     /// Bounds the growth of the next entry, excluding its scripts. Returns `None` if the entry may
     /// not fit. The entry contains `attempts` (retries of blocked commands) and, if `carried` is
     /// given, also the next writes and the retries that follow them.

@@ -15,35 +15,39 @@
 //! If a request (a *part* of the entry) does not fit into memory, the entry ends before that part,
 //! which becomes the first part of a later entry. Only a first part is rejected for its memory use.
 //! The entry then ends after the rejected part, because the temporary layer still contains its
-//! writes. A rejected part is logged as a `tried` part with the error and no commands.
+//! writes. A rejected part is logged as a `tried` part with the error and no commands. Before a
+//! script is rejected for its size, it gets a [`large`] trial.
 
 mod calls;
 mod ending;
 mod lua;
 mod memory;
 mod serving;
+mod unchanging;
 
 use std::cell::{Cell, RefCell};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_api::acl::StoredUser;
-use quorate_api::limits::{ENTRY_BYTES_MAX, ENTRY_COMMANDS_MAX};
+use quorate_api::limits::{ENTRY_BYTES_MAX, ENTRY_COMMANDS_MAX, OUTPUT_BYTES_MAX};
 use quorate_api::scope::FullScope;
-use quorate_api::{ErrorCode, Message, Reply};
+use quorate_api::{CommandId, ErrorCode, Message, Reply, ReplyError};
 use quorate_consensus::planted::{self, PlantedBug};
 use quorate_engine::{DeferReason, EngineError};
 use quorate_env::{Clock, Mono};
 use quorate_keyspace::{EntryContext, Keyspace, reply_codec, reply_size};
-use quorate_script::{Interpreter, LogLevel, Session};
+use quorate_script::{Interpreter, Limits, LogLevel, Session};
 
 use self::calls::{EntrySpace, TrialExecutor, TrialScriptHost};
 use self::ending::{CutPoint, ForwardedBatchRange};
 pub(crate) use self::serving::{BlockedClientsView, ServedClients};
+pub(crate) use self::unchanging::run_unchanging;
 use crate::commands::propose::carried::RetrySelector;
 use crate::commands::propose::free_space::{self, GrowthAllowance};
+use crate::commands::propose::large::{self, LargeTrialLimits, Pieces};
 use crate::commands::scripts::node::ScriptNodeInfo;
 use crate::context::session::Stopwatch;
 use crate::encoding::entry::{
@@ -56,6 +60,9 @@ use crate::state::rights;
 
 /// The bytes that a script must leave free in its entry, for housekeeping and request headers.
 const SPARE_BYTES: usize = 64 * 1024;
+/// The error for a staged transaction whose pieces have timed out.
+const DROPPED: &str = "TRYAGAIN nothing was changed: this large transaction took too long to reach \
+                       the leader; send it again";
 
 /// The inputs and limits of a *trial*: the leader's speculative execution of an entry.
 pub(crate) struct TrialContext<'a> {
@@ -74,6 +81,10 @@ pub(crate) struct TrialContext<'a> {
     /// from it.
     pub(crate) time_us: &'a Cell<u64>,
     pub(crate) space: GrowthAllowance,
+    /// `None` if the cluster format does not permit a large trial.
+    pub(crate) large: Option<LargeTrialLimits>,
+    /// True in a large trial, which executes only the first request.
+    pub(crate) is_large: bool,
     /// The growth bounds of the requests without scripts, if those requests are known to fit into
     /// memory. If `None`, all requests are executed speculatively.
     pub(crate) known: Option<free_space::EntryGrowthBounds>,
@@ -89,6 +100,8 @@ pub(crate) struct TrialContext<'a> {
 #[derive(Debug, Default)]
 pub(crate) struct BuiltEntry {
     pub(crate) entry: Vec<u8>,
+    /// After a large trial: the entries that must directly precede this one.
+    pub(crate) pieces: Option<Pieces>,
     /// The Pub/Sub messages to publish when the entry is applied.
     pub(crate) messages: Vec<Message>,
     /// If the entry was cut short: how many requests it has. The others go into later entries.
@@ -111,6 +124,8 @@ enum TrialStopReason {
     /// Applying the entry will take long, but the entry is not yet marked as long. The mark is
     /// stored in its random seed, so the entry must be executed again.
     Unmarked,
+    /// The first request needs a large trial.
+    Outgrown,
 }
 
 impl<E: Into<ApplyError>> From<E> for TrialStopReason {
@@ -134,30 +149,8 @@ pub(crate) fn make_entry(
         }
         keyspace.listen_to_all(inputs.clients.is_some());
         let calls = RefCell::new(TrialExecutor::new(keyspace, inputs.space.memory));
-        let retry_selector = inputs.clients.map(|it| RetrySelector::new(&it.waiting, &it.supplied));
         lua.session(|lua| {
-            let mut run = TrialState {
-                lua,
-                inputs,
-                input,
-                calls: &calls,
-                out: Vec::with_capacity(input.len() + 256),
-                retry_selector,
-                served: ServedClients::default(),
-                reply: Vec::with_capacity(256),
-                requests: 0,
-                origin: None,
-                ending: None,
-                user: None,
-                scope: None,
-                growth: 0,
-                versioned_bytes: 0,
-                stopwatch: inputs
-                    .lane_since
-                    .or(inputs.loop_since)
-                    .map(|(clock, _)| Stopwatch::start(clock)),
-                took: Vec::new(),
-            };
+            let mut run = TrialState::new(lua, inputs, input, &calls);
             let kept = match run.run(scripts) {
                 Ok(()) => None,
                 Err(TrialStopReason::Ends(ending)) => Some(run.end_at(ending)),
@@ -170,6 +163,7 @@ pub(crate) fn make_entry(
             let messages = std::mem::take(&mut calls.messages);
             Ok(BuiltEntry {
                 entry: run.out,
+                pieces: run.pieces,
                 messages,
                 kept,
                 bounds,
@@ -192,7 +186,35 @@ pub(crate) fn make_entry(
             entry::mark(&mut marked, ApplyDurationClass::Long);
             make_entry(keyspace, lua, &marked.into(), scripts, inputs)
         }
+        Err(TrialStopReason::Outgrown) if inputs.loop_since.is_some() => {
+            Err(EngineError::from(DeferReason::OverBudget).into())
+        }
+        Err(TrialStopReason::Outgrown) => {
+            make_large_entry(keyspace, lua.limits(), input, scripts, inputs)
+        }
     }
+}
+
+/// Repeats a trial as a large trial. `limits` are the ordinary limits of Lua.
+fn make_large_entry(
+    keyspace: &mut Keyspace,
+    limits: Limits,
+    input: &Bytes,
+    scripts: usize,
+    inputs: &TrialContext<'_>,
+) -> Result<BuiltEntry, ApplyError> {
+    // The limits assume that no other shard of this process uses the host's free memory.
+    static ONE_AT_A_TIME: Mutex<()> = Mutex::new(());
+    let _alone = ONE_AT_A_TIME.lock().unwrap_or_else(PoisonError::into_inner);
+    let bytes = inputs.large.map_or(0, |large| large.bytes);
+    let space = GrowthAllowance { memory: inputs.space.memory.max(bytes as u64), ..inputs.space };
+    // A VM of its own returns its memory as soon as the trial ends.
+    let mut lua =
+        Interpreter::new(Limits { memory_bytes: limits.memory_bytes.max(bytes), ..limits });
+    let mut marked = input.to_vec();
+    entry::mark(&mut marked, ApplyDurationClass::Long);
+    let inputs = TrialContext { space, is_large: true, ..*inputs };
+    make_entry(keyspace, &mut lua, &marked.into(), scripts, &inputs)
 }
 
 /// One client request of the entry that is being executed speculatively.
@@ -216,6 +238,7 @@ struct TrialState<'a, 's, 'c, 't> {
     out: Vec<u8>,
     retry_selector: Option<RetrySelector<'c>>,
     served: ServedClients,
+    pieces: Option<Pieces>,
     /// Reused memory for an encoded reply.
     reply: Vec<u8>,
     /// How many requests of the input the entry has so far.
@@ -237,14 +260,45 @@ struct TrialState<'a, 's, 'c, 't> {
     took: Vec<(usize, Duration)>,
 }
 
-impl TrialState<'_, '_, '_, '_> {
+impl<'a, 's, 'c, 't> TrialState<'a, 's, 'c, 't> {
+    fn new(
+        lua: &'a mut Session<'s, TrialScriptHost<'c, 't>>,
+        inputs: &'c TrialContext<'c>,
+        input: &'a Bytes,
+        calls: &'c RefCell<TrialExecutor<'t>>,
+    ) -> Self {
+        let clock = inputs.lane_since.or(inputs.loop_since);
+        Self {
+            lua,
+            inputs,
+            input,
+            calls,
+            out: Vec::new(),
+            retry_selector: inputs.clients.map(|it| RetrySelector::new(&it.waiting, &it.supplied)),
+            served: ServedClients::default(),
+            pieces: None,
+            reply: Vec::with_capacity(256),
+            requests: 0,
+            origin: None,
+            ending: None,
+            user: None,
+            scope: None,
+            growth: 0,
+            versioned_bytes: 0,
+            stopwatch: clock.map(|(clock, _)| Stopwatch::start(clock)),
+            took: Vec::new(),
+        }
+    }
+
     fn run(&mut self, mut scripts: usize) -> Result<(), TrialStopReason> {
         let input = self.input;
         let bytes = |range| input.get(range).unwrap_or_default();
         let (timestamp_ms, seed, mut parts) = PartDecoder::of_entry(input, Vec::with_capacity(64))?;
-        let index = self.calls.borrow().keyspace.applied() + 1;
-        self.calls.borrow_mut().keyspace.begin(EntryContext { index, timestamp_ms, seed });
+        let pieces = if self.inputs.is_large { large::PIECES } else { 0 };
+        let index = self.calls.borrow().keyspace.applied() + 1 + pieces;
+        self.calls.borrow_mut().keyspace.begin_beyond(EntryContext { index, timestamp_ms, seed });
         let mut start = parts.position();
+        self.out.reserve(input.len() + 256);
         self.out.extend_from_slice(bytes(0..start));
         // The commands after a script also count towards the entry's command limit.
         let requests = entry::requests(bytes(start..input.len()));
@@ -305,6 +359,11 @@ impl TrialState<'_, '_, '_, '_> {
         if let Err(TrialStopReason::Refused(refusal)) = &taken {
             self.go_back(before);
             self.put_refusal((parts, part), refusal);
+            // Job queues swallow this error, and run the same script again for ever.
+            if let (true, Reply::Error(error)) = (self.inputs.is_large, refusal) {
+                tracing::warn!(error = %error.spelled(), "a script or transaction exceeds its limits");
+            }
+            self.pieces = None;
         }
         if let Some(took) = self.stopwatch.as_mut().and_then(Stopwatch::lap) {
             self.took.push((self.requests, took));
@@ -359,7 +418,12 @@ impl TrialState<'_, '_, '_, '_> {
         // Ask the keyspace, because the script may have hidden the memory error. Moving to a worker
         // thread would not help: no other thread has more memory for this request.
         if self.calls.borrow().keyspace.exceeded() == Some(DeferReason::OverMemory) {
-            return Err(self.out_of_memory());
+            let refusal = self.memory_error();
+            return Err(if part.is_tried() {
+                self.outgrows(refusal)
+            } else {
+                self.does_not_fit(refusal)
+            });
         }
         let reply = stored?;
         // A command that puts a popped element back does not count as growth. Rejecting it would
@@ -401,25 +465,45 @@ impl TrialState<'_, '_, '_, '_> {
         request: &TrialRequest<'_>,
         (parts, part): (&PartDecoder<'_>, &Part),
     ) -> Result<Reply, TrialStopReason> {
-        let space = self.space_for(request);
+        let mut space = self.space_for(request);
+        space.bytes = match self.inputs.large {
+            Some(large) if self.inputs.is_large => space.bytes.max(large.bytes),
+            Some(large) => space.bytes.min(large.above_bytes),
+            None => space.bytes,
+        };
         self.calls.borrow_mut().begin(space);
         let reply = self.execute(parts, part).map_err(|stop| match stop {
             AbortReason::Failed(error) => error.into(),
             AbortReason::Answered(_) => unreachable!("its command takes the reply"),
             AbortReason::Refused(reply) => TrialStopReason::Refused(reply),
-            AbortReason::Full => self.does_not_fit(too_much()),
+            AbortReason::Exceeded(reply) => self.outgrows(reply),
+            AbortReason::Full => self.outgrows(too_much(space)),
         })?;
         let calls = &*self.calls.borrow();
         self.reply.clear();
-        let bytes_max = space.bytes.saturating_sub(calls.out.len());
+        let bytes_max = space.bytes.saturating_sub(calls.out.len()).min(OUTPUT_BYTES_MAX);
         if !reply_codec::encode(&reply, &mut self.reply, bytes_max) {
-            return Err(self.does_not_fit(too_much()));
+            return Err(self.outgrows(too_much(space)));
         }
         if calls.is_long() && entry::cost(self.input) < ApplyDurationClass::Long {
             return Err(TrialStopReason::Unmarked);
         }
-        parts.conditions().put(&mut self.out);
-        entry::put_tried(&mut self.out, &self.reply, calls.count, &calls.out);
+        if self.inputs.is_large {
+            let mut effects = Vec::new();
+            entry::put_tried(
+                &mut effects,
+                &std::mem::take(&mut self.reply),
+                calls.count,
+                &calls.out,
+            );
+            let (timestamp_ms, ..) = PartDecoder::of_entry(self.input, Vec::new())?;
+            let first = calls.keyspace.applied() + 1;
+            let pieces = Pieces::new(first, timestamp_ms, parts.conditions(), effects);
+            self.pieces.insert(pieces).put_run(&mut self.out);
+        } else {
+            parts.conditions().put(&mut self.out);
+            entry::put_tried(&mut self.out, &self.reply, calls.count, &calls.out);
+        }
         Ok(reply)
     }
 
@@ -428,6 +512,15 @@ impl TrialState<'_, '_, '_, '_> {
         self.user = self.calls.borrow().keyspace.users().of_acl_version(acl_version).cloned();
         self.scope = scope;
         match part {
+            Part::Command(command) if command.spec.id == CommandId::StageExec => {
+                let staged = self.calls.borrow_mut().keyspace.take_staged(parts.args(command))?;
+                let mut parts =
+                    PartDecoder::bare(staged.as_deref().unwrap_or_default(), Vec::new());
+                match parts.next() {
+                    Ok(Some(part @ Part::Transaction { .. })) => self.execute(&parts, &part),
+                    _ => Err(AbortReason::Refused(Reply::Error(ReplyError::own(DROPPED)))),
+                }
+            }
             Part::Command(command) => self.command(parts, command),
             Part::Transaction { watches, commands } => {
                 if !carry::watches_hold(self.calls.borrow().keyspace, watches)? {
@@ -489,6 +582,8 @@ enum AbortReason {
     Answered(Reply),
     /// The request is rejected with this reply, and has no effect.
     Refused(Reply),
+    /// Like `Refused`, because the script has exceeded a limit of Lua.
+    Exceeded(Reply),
     /// The request's writes or messages do not fit into the log entry.
     Full,
 }
@@ -499,11 +594,10 @@ impl From<EngineError> for AbortReason {
     }
 }
 
-fn too_much() -> Reply {
+fn too_much(EntrySpace { bytes, position }: EntrySpace) -> Reply {
     Reply::err(format!(
-        "nothing was changed: the writes, the messages and the reply of a script, with those of \
-         others that were sent at the same time, have {ENTRY_BYTES_MAX} bytes at most; do less at \
-         a time"
+        "nothing was changed: the writes, the messages and the reply of this request exceed \
+         {bytes} bytes or {position} commands; do less at a time"
     ))
 }
 

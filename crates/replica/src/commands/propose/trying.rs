@@ -12,28 +12,33 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
+use quorate_api::CommandId;
 use quorate_consensus::peers::LinkKind;
-use quorate_consensus::{Group, Index, Term};
+use quorate_consensus::{Group, Index, ProposeError, Term};
 use quorate_env::Mono;
 
 use crate::commands::apply::prefetch::fetch_named;
 use crate::commands::jobs::CommandJob;
 use crate::commands::propose::draft::BuildMethod;
 use crate::commands::propose::free_space::{self, GrowthAllowance};
+use crate::commands::propose::large::{LargeTrialLimits, Pieces};
 use crate::commands::propose::trial::{self, BlockedClientsView, BuiltEntry, TrialContext};
 use crate::commands::propose::{NextEntry, Proposer};
 use crate::commands::scripts::node::ScriptNodeInfo;
 use crate::commands::scripts::{limited, limits};
 use crate::commands::tickets::queue::BlockedCommandQueue;
-use crate::commands::write::batch::NextEntryBatches;
+use crate::commands::write::batch::{NextEntryBatches, PendingWrites};
 use crate::context::effects::FatalError;
 use crate::context::local::ReplicaContext;
+use crate::context::service::Timeout;
 use crate::encoding::entry;
 use crate::encoding::frames::Frame;
 use crate::state::error::ApplyError;
 
 /// How often the leader tells followers that their forwarded batches are waiting for a script.
 const TELLING_EVERY: Duration = Duration::from_secs(1);
+/// The most pieces of a script's effects that are proposed and not yet applied.
+const PIECES_IN_FLIGHT_MAX: u64 = 4;
 
 /// The input from which a speculative execution builds an entry.
 pub(crate) struct TrialEntryInput {
@@ -47,16 +52,24 @@ pub(crate) struct TrialEntryInput {
     pub(crate) clients: Option<BlockedClientsView>,
 }
 
-/// A speculative execution that runs on a worker thread, or waits for its keys to be read from
-/// disk.
+/// What a trial is waiting for.
+enum TrialPhase {
+    /// Its keys are being read from disk.
+    Fetching(TrialEntryInput),
+    /// It runs on a worker thread.
+    Running,
+    /// It has built an entry, which the pieces of its effects must precede.
+    Staging(Pieces, BuiltEntry),
+}
+
+/// A speculative execution that did not complete at once on the event loop.
 pub(crate) struct Trial {
     number: u64,
     taken: NextEntryBatches,
-    /// The input of the speculative execution. Set only while its keys are being read from disk.
-    waiting: Option<TrialEntryInput>,
-    /// The last log entry when the speculative execution began.
+    phase: TrialPhase,
+    /// The last log entry when the speculative execution began, or its last proposed piece.
     last: (Index, Term),
-    /// When the current script began, to within one tick.
+    /// When the current script began, to within one tick, or when the last piece was proposed.
     since: Mono,
     /// Set by the worker thread after each script, and cleared on each tick.
     has_ended_script: Arc<AtomicBool>,
@@ -69,9 +82,20 @@ pub(crate) struct Trial {
 
 impl Trial {
     /// Stops the worker thread. Returns the trial's batches, and whether a script was killed.
-    pub(super) fn cancel(self, queue: &mut BlockedCommandQueue) -> (NextEntryBatches, bool) {
+    pub(super) fn cancel(
+        self,
+        on: &ReplicaContext,
+        writes: &mut PendingWrites,
+        queue: &mut BlockedCommandQueue,
+    ) -> (NextEntryBatches, bool) {
         self.is_given_up.store(true, Ordering::Relaxed);
         queue.give_back(&self.taken.attempts);
+        // If this write fails, housekeeping removes the pieces later.
+        if let TrialPhase::Staging(pieces, _) = &self.phase
+            && let Some(object) = pieces.begun()
+        {
+            writes.push_own(on, CommandId::StageDrop, &[object]);
+        }
         (self.taken, self.is_killed)
     }
 }
@@ -80,7 +104,7 @@ impl NextEntry {
     /// Kills the script that is blocking writes. Returns false if no script is running.
     pub(crate) fn kill_script(&mut self) -> bool {
         let Self::Trial(trial) = self else { return false };
-        let is_running = trial.waiting.is_none();
+        let is_running = matches!(trial.phase, TrialPhase::Running);
         if is_running {
             trial.killed.store(true, Ordering::Relaxed);
             trial.is_killed = true;
@@ -91,7 +115,11 @@ impl NextEntry {
     /// How long the script that keeps writes waiting has run.
     pub(crate) fn script_running_for(&self, now: Mono) -> Option<Duration> {
         let Self::Trial(trial) = self else { return None };
-        trial.waiting.is_none().then(|| now.since(trial.since))
+        matches!(trial.phase, TrialPhase::Running).then(|| now.since(trial.since))
+    }
+
+    pub(super) fn is_staging(&self) -> bool {
+        matches!(self, Self::Trial(trial) if matches!(trial.phase, TrialPhase::Staging(..)))
     }
 }
 
@@ -124,7 +152,7 @@ impl Proposer<'_> {
         let Some(fetch) = fetch_named(self.on, &plan.bytes) else {
             return self.try_here(taken, plan);
         };
-        let trial = self.begin_trial(taken, Some(plan));
+        let trial = self.begin_trial(taken, TrialPhase::Fetching(plan));
         let number = trial.number;
         *self.next_entry = NextEntry::Trial(trial);
         self.on.read_elsewhere(move || CommandJob::FetchedForTrial {
@@ -153,7 +181,9 @@ impl Proposer<'_> {
     /// Resumes the speculative execution `number` after its keys were read from disk.
     pub(crate) fn trial_fetched(&mut self, number: u64) -> Result<(), FatalError> {
         let Some(trial) = self.take_trial(number) else { return Ok(()) };
-        let plan = trial.waiting.expect("a trial keeps its input while its keys are read");
+        let TrialPhase::Fetching(plan) = trial.phase else {
+            unreachable!("a trial keeps its input while its keys are read")
+        };
         self.try_here(trial.taken, plan).map(drop)
     }
 
@@ -161,10 +191,60 @@ impl Proposer<'_> {
     pub(crate) fn trial_ended(
         &mut self,
         number: u64,
-        made: Result<BuiltEntry, ApplyError>,
+        mut made: Result<BuiltEntry, ApplyError>,
     ) -> Result<(), FatalError> {
-        let Some(trial) = self.take_trial(number) else { return Ok(()) };
+        let Some(mut trial) = self.take_trial(number) else { return Ok(()) };
+        if let Ok(built) = &mut made
+            && let Some(pieces) = built.pieces.take()
+        {
+            trial.phase = TrialPhase::Staging(pieces, std::mem::take(built));
+            trial.since = self.on.now();
+            *self.next_entry = NextEntry::Trial(trial);
+            return Ok(());
+        }
         self.end_trial(trial.taken, made, trial.is_killed).map(drop)
+    }
+
+    /// Proposes the next piece of a script's effects, or finally the entry that applies them.
+    /// Returns false if the log cannot accept another entry yet.
+    pub(super) fn stage_next(&mut self) -> bool {
+        let NextEntry::Trial(trial) = &*self.next_entry else { return false };
+        let Some(mut trial) = self.take_trial(trial.number) else { return true };
+        let (applied, now) = (self.on.applied(), self.on.now());
+        let (TrialPhase::Staging(pieces, made), Some(group)) =
+            (&mut trial.phase, &mut self.on.group)
+        else {
+            unreachable!("only a leader stages effects")
+        };
+        let accepted = group.accepts(pieces.next_bytes() + made.entry.len());
+        let is_ready = trial.last.0.0 - applied.0 < PIECES_IN_FLIGHT_MAX
+            && matches!(accepted, Ok(()) | Err(ProposeError::Full));
+        if is_ready {
+            let Some(piece) = pieces.next() else {
+                let made = std::mem::take(made);
+                return self.submit_trial(trial.taken, made, trial.is_killed);
+            };
+            match accepted.and_then(|()| group.propose(piece)) {
+                Ok(last) => (trial.last, trial.since) = (last, now),
+                Err(error) => {
+                    self.refuse_unproposed(std::mem::take(&mut trial.taken), error);
+                    trial.cancel(self.on, self.writes.own, self.queue);
+                    return true;
+                }
+            }
+        }
+        *self.next_entry = NextEntry::Trial(trial);
+        is_ready
+    }
+
+    fn submit_trial(&mut self, taken: NextEntryBatches, made: BuiltEntry, is_killed: bool) -> bool {
+        // An entry that begins with retries of blocked commands has no other requests here.
+        if taken.attempts.is_empty() {
+            for &(nth, took) in &made.took {
+                tell_time(self.on, &taken, nth, took);
+            }
+        }
+        self.submit_draft(taken, made, BuildMethod::Trial { is_killed })
     }
 
     /// Submits the entry that a speculative execution has built.
@@ -175,15 +255,7 @@ impl Proposer<'_> {
         is_killed: bool,
     ) -> Result<bool, FatalError> {
         match made {
-            Ok(made) => {
-                // An entry that begins with retries of blocked commands has no other requests here.
-                if taken.attempts.is_empty() {
-                    for &(nth, took) in &made.took {
-                        tell_time(self.on, &taken, nth, took);
-                    }
-                }
-                Ok(self.submit_draft(taken, made, BuildMethod::Trial { is_killed }))
-            }
+            Ok(made) => Ok(self.submit_trial(taken, made, is_killed)),
             Err(error) => {
                 // The node stops, and then fails the requeued writes as not applied.
                 self.queue.give_back(&taken.attempts);
@@ -208,11 +280,10 @@ impl Proposer<'_> {
             self.try_elsewhere(taken, plan);
             return Ok(true);
         }
-        let limits = limits(&on.settings);
+        let (limits, large) = (limits(&on.settings), LargeTrialLimits::of(on));
         let node = ScriptNodeInfo::of(on, &scripts.shared);
         let (format, ReplicaContext { env, machine, .. }) = (on.format(), &mut **on);
-        let time_us = env.clock.wall_us().max(scripts.time_us.get());
-        scripts.time_us.set(time_us);
+        scripts.advance_time(env.clock.wall_us());
         let lua = limited(&mut scripts.lua, limits);
         let (keyspace, catalog) = machine.keyspace_and_catalog();
         let inputs = TrialContext {
@@ -223,6 +294,8 @@ impl Proposer<'_> {
             is_given_up: &AtomicBool::new(false),
             time_us: &scripts.time_us,
             space: plan.space,
+            large,
+            is_large: false,
             known: plan.known,
             clients: plan.clients.as_ref(),
             format,
@@ -239,17 +312,13 @@ impl Proposer<'_> {
         self.end_trial(taken, made, false)
     }
 
-    fn begin_trial(
-        &mut self,
-        taken: NextEntryBatches,
-        waiting: Option<TrialEntryInput>,
-    ) -> Box<Trial> {
+    fn begin_trial(&mut self, taken: NextEntryBatches, phase: TrialPhase) -> Box<Trial> {
         self.scripts.next_number += 1;
         let since = self.on.now();
         Box::new(Trial {
             number: self.scripts.next_number,
             taken,
-            waiting,
+            phase,
             last: self.on.group().map(Group::last).unwrap_or_default(),
             since,
             has_ended_script: Arc::default(),
@@ -263,13 +332,15 @@ impl Proposer<'_> {
     /// Executes the entry speculatively on a worker thread, from the beginning.
     fn try_elsewhere(&mut self, taken: NextEntryBatches, plan: TrialEntryInput) {
         let count = taken.scripts();
-        let trial = self.begin_trial(taken, None);
+        let trial = self.begin_trial(taken, TrialPhase::Running);
         let (number, has_ended_script) = (trial.number, Arc::clone(&trial.has_ended_script));
         let (asked, dropped) = (Arc::clone(&trial.killed), Arc::clone(&trial.is_given_up));
         *self.next_entry = NextEntry::Trial(trial);
         let Self { on, scripts, .. } = self;
         scripts.on_lane += u64::from(count > 0);
         let (dry_run, format) = (on.keyspace().dry_run(), on.format());
+        let large = LargeTrialLimits::of(on);
+        scripts.advance_time(on.env.clock.wall_us());
         let time_us = scripts.time_us.get() + 1;
         // Reserve one microsecond for each script, so that no two get the same time.
         scripts.time_us.set(time_us + count as u64);
@@ -285,6 +356,8 @@ impl Proposer<'_> {
                 is_given_up: &dropped,
                 time_us: &Cell::new(time_us),
                 space,
+                large,
+                is_large: false,
                 known,
                 clients: clients.as_ref(),
                 format,
@@ -304,6 +377,12 @@ impl Proposer<'_> {
     /// waiting writes once the script has exceeded the busy threshold.
     pub(super) fn watch_trial(&mut self) {
         let (NextEntry::Trial(trial), now) = (&mut *self.next_entry, self.on.now()) else { return };
+        // Stop staging if no majority stores the pieces, so that the waiting writes can time out.
+        if matches!(trial.phase, TrialPhase::Staging(..))
+            && now.since(trial.since) > self.on.duration(Timeout::Long)
+        {
+            return std::mem::take(self.next_entry).abandon(self.on, &mut self.writes, self.queue);
+        }
         if trial.has_ended_script.swap(false, Ordering::Relaxed) {
             trial.since = now;
         }

@@ -2,6 +2,8 @@
 //! the read index from a heartbeat round or its lease, and a follower requests the index from the
 //! leader.
 
+use std::ops::Range;
+
 use quorate_api::{Consistency, Error};
 use quorate_consensus::peers::LinkKind;
 use quorate_consensus::planted::{self, PlantedBug};
@@ -164,7 +166,7 @@ impl ReadQueues {
         self.window.note(on.now().since(round.started_at));
         let now_ms = on.now_ms();
         for index_waiter in round.askers {
-            answer(on, index_waiter, index, now_ms);
+            self.answer(on, index_waiter, index, now_ms);
         }
         self.index(index, now_ms, round.batch);
     }
@@ -181,7 +183,7 @@ impl ReadQueues {
         // The response may also serve earlier requests, so let the leader use its lease only if all
         // those requests allow a lease too.
         let lease = !is_strict && !self.questions.iter().any(|question| question.is_strict);
-        let ask = Frame::ReadAsk { number, lease, term: group.term() };
+        let ask = Frame::ReadAsk { number, lease, term: group.term(), pops: self.gathering.pops };
         if !on.send_frame(leader, LinkKind::Control, &ask) {
             return false;
         }
@@ -210,7 +212,23 @@ impl ReadQueues {
             return self.askers.push(index_waiter);
         };
         let now_ms = on.now_ms();
-        answer(on, index_waiter, index, now_ms);
+        self.answer(on, index_waiter, index, now_ms);
+    }
+
+    /// Sends the requesting member its read index, which this node has committed.
+    fn answer(&mut self, on: &ReplicaContext, asker: ReadIndexWaiter, index: Index, now_ms: u64) {
+        let ReadIndexWaiter { node, number, pops } = asker;
+        // A leader may step down before it processes the result of its last heartbeat round.
+        let term = if on.is_elected() { on.term() } else { Term(0) };
+        let ticket = self.take_tickets(on, pops).next().unwrap_or(0);
+        let frame = Frame::ReadAnswer { number, index, now_ms, term, ticket };
+        on.send_frame(node, LinkKind::Control, &frame);
+    }
+
+    /// On the leader, returns `count` tickets for rehearsed pops, if as many are left.
+    pub(crate) fn take_tickets(&mut self, on: &ReplicaContext, count: u64) -> Range<u64> {
+        let group = on.group().filter(|_| count > 0 && on.is_leading());
+        group.map_or(0..0, |group| self.tickets.take(group.commit(), count))
     }
 
     /// Handles the leader's read index response. The index also serves all earlier requests,
@@ -222,13 +240,16 @@ impl ReadQueues {
         (from, number): (NodeId, u64),
         index: Index,
         now_ms: u64,
+        ticket: u64,
     ) {
         let is_it = |it: &ReadIndexRequest| it.number == number && it.leader == from;
         let Some(at) = self.questions.iter().position(is_it) else { return };
         let is_all = planted::is(PlantedBug::AnswerServesLaterReads);
         for nth in 0..if is_all { self.questions.len() } else { at + 1 } {
-            let Some(question) = self.questions.pop_front() else { break };
+            let Some(mut question) = self.questions.pop_front() else { break };
             if nth == at {
+                let count = if ticket == 0 { 0 } else { question.batch.pops };
+                question.batch.tickets = ticket..ticket + count;
                 self.window.note(on.now().since(question.asked_at));
             }
             self.index(index, now_ms, question.batch);
@@ -257,12 +278,4 @@ impl ReadQueues {
             self.put_back(round.batch);
         }
     }
-}
-
-/// Sends the requesting member its read index, which this node has committed.
-fn answer(on: &ReplicaContext, index_waiter: ReadIndexWaiter, index: Index, now_ms: u64) {
-    let ReadIndexWaiter { node, number } = index_waiter;
-    // A leader may step down before it processes the result of its last heartbeat round.
-    let term = if on.is_elected() { on.term() } else { Term(0) };
-    on.send_frame(node, LinkKind::Control, &Frame::ReadAnswer { number, index, now_ms, term });
 }

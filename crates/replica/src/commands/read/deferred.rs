@@ -210,7 +210,7 @@ impl WorkerThreadReads {
         // Evaluate expiry at the view's own timestamp, so that the read never has to wait for an
         // entry with a later timestamp.
         let now_ms = view.timestamp_ms();
-        let batch = ReadBatch { parts: part, reply_handles: vec![reply_handle], since: on.now() };
+        let batch = ReadBatch::of(reply_handle, &part, on.now());
         if entry::requests(&batch.parts).any(|(_, part)| part.has_searches()) {
             return self.queue_search(on, batch, now_ms, view);
         }

@@ -106,7 +106,8 @@ impl UnappliedKeys {
     fn spares(&self, parts: &PartDecoder<'_>, part: &Part) -> bool {
         part.commands().iter().all(|command| {
             let (spec, args) = (command.spec, parts.args(command));
-            depends_only_on_its_keys(spec, args)
+            spec.is_read()
+                && depends_only_on_its_keys(spec, args)
                 && args.len() <= ARGS_MAX
                 && spec.key_positions(args).all(|at| !self.keys.contains(&xxh3_64(args.at(at))))
         })
@@ -200,7 +201,9 @@ impl ReadQueues {
 
 /// Removes and returns the reads in `waiting` that may bypass the entries of `set`.
 fn take_spared(waiting: &mut ConfirmedReads, set: &UnappliedKeys) -> Result<ReadBatch, FatalError> {
-    let ReadBatch { parts: bytes, reply_handles, since } = std::mem::take(&mut waiting.batch);
+    let ReadBatch { parts: bytes, reply_handles, since, tickets, .. } =
+        std::mem::take(&mut waiting.batch);
+    waiting.batch.tickets = tickets;
     let (mut parts, mut spared) = (PartDecoder::bare(&bytes, Vec::new()), ReadBatch::default());
     for mut reply_handle in reply_handles {
         let start = parts.position();

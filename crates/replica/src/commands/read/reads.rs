@@ -8,6 +8,7 @@
 //! flight.
 
 use std::collections::VecDeque;
+use std::ops::Range;
 
 use quorate_consensus::{Index, NodeId, Term};
 use quorate_env::Mono;
@@ -18,6 +19,7 @@ use crate::commands::read::overtaking::UnappliedKeysState;
 use crate::commands::read::window::ReadRoundLimiter;
 use crate::context::local::ReplicaContext;
 use crate::context::session::{ReplyHandle, WideReadCounter};
+use crate::encoding::tickets::TicketCounter;
 
 /// A batch of reads, encoded like the requests in a log entry, with one reply handle for each read.
 #[derive(Debug, Default)]
@@ -25,12 +27,16 @@ pub(crate) struct ReadBatch {
     pub(crate) parts: Vec<u8>,
     pub(crate) reply_handles: Vec<ReplyHandle>,
     pub(crate) since: Mono,
+    /// The number of rehearsed blocking pops, each of which may need a ticket.
+    pub(crate) pops: u64,
+    /// On a follower: the tickets that the leader has sent with the read index.
+    pub(crate) tickets: Range<u64>,
 }
 
 impl ReadBatch {
     /// A batch of one read.
     pub(super) fn of(reply_handle: ReplyHandle, part: &[u8], since: Mono) -> Self {
-        Self { parts: part.to_vec(), reply_handles: vec![reply_handle], since }
+        Self { parts: part.to_vec(), reply_handles: vec![reply_handle], since, ..Self::default() }
     }
 
     /// Collects the reads that this node was relaying to the leader.
@@ -58,6 +64,7 @@ impl ReadBatch {
             self.since = now();
         }
         encode(&mut self.parts);
+        self.pops += u64::from(reply_handle.kind().is_rehearsal() && reply_handle.guards_element());
         self.reply_handles.push(reply_handle);
     }
 
@@ -71,6 +78,8 @@ impl ReadBatch {
 pub(crate) struct ReadIndexWaiter {
     pub(crate) node: NodeId,
     pub(crate) number: u64,
+    /// How many tickets the member needs.
+    pub(crate) pops: u64,
 }
 
 /// A heartbeat round in progress on the leader, with the reads and requests that wait for it.
@@ -134,6 +143,9 @@ pub(crate) struct ReadQueues {
     pub(crate) questions: VecDeque<ReadIndexRequest>,
     pub(super) window: ReadRoundLimiter,
     pub(crate) indexed: VecDeque<ConfirmedReads>,
+    /// The rehearsals whose read index is applied, each batch with the leader's clock time.
+    pub(crate) rehearsals: Vec<(ReadBatch, u64)>,
+    pub(crate) tickets: TicketCounter,
     pub(crate) deferred: WorkerThreadReads,
     pub(super) overtaking: UnappliedKeysState,
     /// The number of the latest request to the leader. Numbering starts at a random value in each
@@ -171,6 +183,7 @@ impl ReadQueues {
         let later = std::mem::take(&mut self.gathering);
         batch.parts.extend_from_slice(&later.parts);
         batch.reply_handles.extend(later.reply_handles);
+        batch.pops += later.pops;
         self.gathering = batch;
         self.strict = true;
     }
@@ -179,6 +192,7 @@ impl ReadQueues {
         if batch.parts.capacity() < 1024 * 1024 && self.spare.len() < 4 {
             batch.parts.clear();
             batch.reply_handles.clear();
+            (batch.pops, batch.tickets) = (0, 0..0);
             self.spare.push(batch);
         }
     }

@@ -11,7 +11,7 @@ use quorate_api::channels::PubSubQuery;
 use quorate_api::scope::{DataAccess, Scope};
 use quorate_api::status::{REDIS_VERSION, ScriptCalls};
 use quorate_api::traffic::{ObservedAccess, ScriptRun, Tap};
-use quorate_api::{Args, Call, Consistency, OwnedArgs, Reply, Spec, command};
+use quorate_api::{Args, Call, CommandId, Consistency, OwnedArgs, Reply, Spec, command};
 use quorate_keyspace::Keyspace;
 use quorate_script::{CompiledLibraries, Flags, QUESTION_STEPS, StopReason};
 
@@ -104,6 +104,13 @@ impl ScriptNodeInfo {
             policy: on.keyspace().eviction_policy(),
             ..Self::new(&*on.listeners, shared.clone())
         }
+    }
+
+    /// True if a script has asked a follower for the time or for INFO since the last
+    /// [`ScriptNodeInfo::end_run`]. Writing scripts rely on the leader's answers to both.
+    pub(crate) fn has_asked_follower(&self) -> bool {
+        let asks = |it: &ScriptCalls| matches!(it.command, CommandId::Time | CommandId::Info);
+        !self.is_leader && self.calls.borrow().iter().any(asks)
     }
 
     /// Returns node information for a follower without data.

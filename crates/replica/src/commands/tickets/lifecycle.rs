@@ -25,7 +25,7 @@ const FRAME_BYTES: usize = 256 * 1024;
 impl BlockedCommands<'_> {
     /// Blocks the client of `reply_handle`, whose command has found no element. `part` is the
     /// command's encoding in the log.
-    pub(super) fn begin_to_wait(&mut self, reply_handle: ReplyHandle, ticket: u64, part: &[u8]) {
+    pub(crate) fn begin_to_wait(&mut self, reply_handle: ReplyHandle, ticket: u64, part: &[u8]) {
         if self.on.availability.is_draining {
             return self.on.answer(reply_handle, Err(shutting_down()));
         }

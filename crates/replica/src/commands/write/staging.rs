@@ -17,6 +17,7 @@
 //! commands on small keys.
 
 mod index_drop;
+mod transaction;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -24,12 +25,14 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll};
 
 use quorate_api::command::{self, Flags};
-use quorate_api::{Answer, Args, Call, CommandId, Error, OwnedArgs, Reply, Spec};
+use quorate_api::limits::COMMAND_BYTES_MAX;
+use quorate_api::{Answer, Args, Call, CommandId, Error, OwnedArgs, Reply, Spec, Transaction};
 use quorate_engine::EngineError;
 use quorate_env::Mono;
 use quorate_keyspace::{DropStep, FetchedRecords, Keyspace, Plan, PlanResult};
 
 use self::index_drop::IndexDrop;
+use self::transaction::StagedTransaction;
 use crate::commands::jobs::CommandJob;
 use crate::commands::write::batch::PendingWrites;
 use crate::commands::write::own::write_in;
@@ -87,6 +90,8 @@ pub(crate) struct StagingQueue {
     /// The running FT.DROPINDEX commands. They need no memory for a precomputed result, so they
     /// wait neither for `build` nor for each other.
     index_drops: Vec<IndexDrop>,
+    /// The running large transactions. The buffer pool limits their total size.
+    transactions: Vec<StagedTransaction>,
     /// A FIFO queue of the running and waiting multi-step writes of all replicas in this process,
     /// so that a shard with many such writes can't starve another shard.
     pub(crate) staged: ExclusiveWorkQueue,
@@ -105,6 +110,21 @@ pub(crate) fn may_be_staged(keyspace: &mut Keyspace, call: &Call<'_>) -> bool {
         && call.idempotency.is_none()
         && (stores_much(keyspace, db, spec, args)
             || keyspace.fetch_sources(db, spec, args).is_some())
+}
+
+/// True if the writing `transaction` is submitted in pieces. As for a command, an idempotency key
+/// rules that out.
+pub(crate) fn is_staged(on: &ReplicaContext, transaction: &Transaction) -> bool {
+    transaction_bytes(transaction) > on.settings.staged_above_bytes.min(COMMAND_BYTES_MAX)
+        && transaction.idempotency.is_none()
+        && on.format() >= command::spec(CommandId::StageExec).format
+}
+
+/// The size of a transaction's arguments and watched keys, with the lengths that precede them.
+pub(crate) fn transaction_bytes(Transaction { calls, watches, .. }: &Transaction) -> usize {
+    let args = calls.iter().map(|call| call.args.as_args());
+    let args = args.map(|args| args.payload_bytes() + args.len() * size_of::<u32>());
+    args.chain(watches.iter().map(|watch| watch.key.len())).sum()
 }
 
 #[inline]
@@ -133,20 +153,27 @@ impl StagingQueue {
             && self.waiting.is_empty()
             && self.measuring.is_empty()
             && self.index_drops.is_empty()
+            && self.transactions.is_empty()
     }
 
-    /// Queues the command encoded in `part`, which may have to be split into many short writes. All
+    /// Queues the request encoded in `part`, which may have to be split into many short writes. All
     /// earlier commands of its session are answered.
     pub(crate) fn stage(
         &mut self,
         on: &mut ReplicaContext,
         writes: &mut PendingWrites,
         reply_handle: ReplyHandle,
-        part: &[u8],
+        part: Vec<u8>,
     ) {
-        let mut parts = PartDecoder::bare(part, Vec::new());
+        let mut parts = PartDecoder::bare(&part, Vec::new());
         let Ok(Some(Part::Command(command))) = parts.next() else {
-            unreachable!("only single commands are staged")
+            let request = (parts.conditions(), part);
+            return self.transactions.push(StagedTransaction::start(
+                on,
+                writes,
+                reply_handle,
+                request,
+            ));
         };
         let request = StagingRequest {
             reply_handle,
@@ -209,6 +236,15 @@ impl StagingQueue {
                 Poll::Pending => self.index_drops.push(index_drop),
                 Poll::Ready(answer) => {
                     on.answer(index_drop.request.reply_handle, answer);
+                    cx.waker().wake_by_ref();
+                }
+            }
+        }
+        for mut transaction in std::mem::take(&mut self.transactions) {
+            match transaction.poll(on, writes, cx) {
+                Poll::Pending => self.transactions.push(transaction),
+                Poll::Ready(answer) => {
+                    on.answer(transaction.reply_handle, answer);
                     cx.waker().wake_by_ref();
                 }
             }
@@ -398,6 +434,10 @@ impl StagingQueue {
         }
         for index_drop in self.index_drops.drain(..) {
             on.answer(index_drop.request.reply_handle, Err(unknown.clone()));
+        }
+        for transaction in self.transactions.drain(..) {
+            let error = if transaction.is_executing() { unknown } else { stopped };
+            on.answer(transaction.reply_handle, Err(error.clone()));
         }
         let measuring = std::mem::take(&mut self.measuring).into_values();
         for request in measuring.chain(self.waiting.drain(..).map(|(_, request)| request)) {

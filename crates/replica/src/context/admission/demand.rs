@@ -10,6 +10,8 @@ use quorate_api::load::is_urgent;
 use quorate_api::{Args, CommandId as Id, Spec, Transaction};
 use xxhash_rust::xxh3::xxh3_64;
 
+use crate::encoding::entry::{Part, PartDecoder};
+
 /// The admission cost of a microsecond of execution, which is about what a simple command takes.
 const MICROSECOND_COST: u32 = 64;
 /// The cost of a script that is too short to be timed.
@@ -47,6 +49,15 @@ impl WriteDemand {
             return demand.of_special_command(spec, args);
         }
         demand
+    }
+
+    /// Like [`WriteDemand::of_command`], for a single command that this node has encoded.
+    pub(crate) fn of_encoded(bytes: &[u8]) -> Self {
+        let mut parts = PartDecoder::bare(bytes, Vec::new());
+        let Ok(Some(Part::Command(command))) = parts.next() else {
+            unreachable!("the bytes are a single command")
+        };
+        Self::of_command(command.spec, parts.args(&command))
     }
 
     /// Adds the cost of indexing the words of the document that a command with `args` writes.

@@ -17,6 +17,7 @@ use quorate_api::{Consistency, Error};
 use quorate_env::Mono;
 
 use super::{CommandKind, QueuedCommand, ReplyHandle, SessionState, SharedSession};
+use crate::context::admission::demand::WriteDemand;
 use crate::context::local::ReplicaContext;
 use crate::context::service::timeouts::Progress;
 use crate::context::service::{Action, CommandClass};
@@ -117,7 +118,11 @@ impl ReplicaContext {
             let state = &mut *reply_handle.session.0.borrow_mut();
             state.finish(&reply_handle, None);
             state.wait.is_unsorted |= state.held.back().is_some_and(|last| last.number > number);
-            let demand = permit.demand();
+            let (kind, demand) = if kind.is_rehearsal() {
+                (CommandKind::Write, WriteDemand::of_encoded(&part))
+            } else {
+                (kind, permit.demand())
+            };
             state.held.push_back(QueuedCommand { number, kind, part, demand });
         }
         for session in sessions {

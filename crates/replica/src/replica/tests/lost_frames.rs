@@ -30,8 +30,9 @@ fn reply(cluster: &Cluster) -> Option<&str> {
 #[test]
 fn an_idle_follower_finds_out_that_its_forwarded_pop_was_lost_and_sends_it_again() {
     let mut cluster = cluster();
-    run_with_lost_frames(&mut cluster, WORKER, "BLPOP q 0");
     cluster.nodes[LEADER].command("RPUSH q job");
+    cluster.pass(500);
+    run_with_lost_frames(&mut cluster, WORKER, "BLPOP q 0");
     cluster.pass(1000);
     assert_eq!(reply(&cluster), None);
     cluster.pass(2000);

@@ -142,6 +142,8 @@ fn settings() -> Settings {
             busy_reply_threshold: Duration::from_secs(5),
         },
         share: quorate_consensus::ResourceShare::WHOLE,
+        host_memory_bytes: 0,
+        staged_above_bytes: quorate_api::limits::ENTRY_BYTES_MAX,
         snapshot_log_bytes: 256 << 20,
         entries_kept: 1024,
         scrub_every: Duration::from_secs(86_400),

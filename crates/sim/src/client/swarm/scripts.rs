@@ -49,7 +49,8 @@ pub(super) async fn step(session: &mut Session) -> Option<()> {
             session.sibling().ask_tokens(Request::new(&["SCRIPT", "KILL"])).await?;
             return Some(());
         }
-        1 | 2 => script(session, "EVAL_RO", COUNT, &[&log.name], &[]).with(&log, Effect::Count),
+        1 => script(session, "EVAL_RO", COUNT, &[&log.name], &[]).with(&log, Effect::Count),
+        2 => script(session, "EVAL", COUNT, &[&log.name], &[]).with(&log, Effect::Count),
         3 | 4 => script(session, "EVAL", POP, &[&queue.name], &[]).with(&queue, Effect::Take(1)),
         5..=7 => script(session, "EVAL", APPEND_AND_PUSH, &[&log.name, &queue.name], &tokens)
             .with(&log, Effect::Put(first))

@@ -339,7 +339,8 @@ fn pop_in_a_partition(engine: EngineKind, is_on_leader: bool, pop: &[&str]) -> (
     let leader = sim.leader().unwrap();
     let node = if is_on_leader { leader } else { leader % 3 + 1 };
     let [other, _] = others(node);
-    sim.ask(leader, &["RPUSH", "q", "job"]);
+    // A node that has not applied the push would rehearse the pop instead of forwarding it.
+    sim.ask(node, &["RPUSH", "q", "job"]);
     others(node).iter().for_each(|from| sim.world.wire().cut(sim.host(*from), sim.host(node)));
     let pop = sim.begin(node, &[pop]);
     sim.run_for(SECOND / 10);

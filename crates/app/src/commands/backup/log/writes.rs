@@ -61,8 +61,10 @@ impl WriteRecord<'_> {
         }
     }
 
+    /// A staged script or transaction may contain any command.
     fn is_called(&self, name: &str) -> bool {
-        is_called(self.spec, name)
+        self.spec.id == Id::StageRun
+            || is_called(self.spec, name)
             || is_called(self.logged.spec, name)
             || self.sent_as().eq_ignore_ascii_case(name.as_bytes())
     }
@@ -83,7 +85,7 @@ impl WriteRecord<'_> {
                 self.logged.args.at(2).eq_ignore_ascii_case(b"DD")
             }
             None => {
-                matches!(self.spec.id, Id::Flushall | Id::Flushdb | Id::Swapdb)
+                matches!(self.spec.id, Id::Flushall | Id::Flushdb | Id::Swapdb | Id::StageRun)
                     || self.keys().any(|key| glob::matches(pattern, key))
             }
         }
@@ -189,6 +191,7 @@ impl Filter {
                 logged.spec.id,
                 Id::StageBegin
                     | Id::StagePut
+                    | Id::StageAppend
                     | Id::StageDrop
                     | Id::ScriptKeep
                     | Id::ScriptUsed

@@ -91,7 +91,8 @@ impl TrialState<'_, '_, '_, '_> {
     pub(super) fn may_end(&mut self, taken: usize) -> Result<(), TrialStopReason> {
         let Some(ending) = self.mark_ending() else { return Ok(()) };
         let calls = self.calls.borrow();
-        let is_large = ending.bytes + calls.published_bytes > taken + ENTRY_BYTES_TARGET;
+        let is_large = self.inputs.is_large
+            || ending.bytes + calls.published_bytes > taken + ENTRY_BYTES_TARGET;
         let is_long = match self.inputs.lane_since {
             Some((clock, since)) => clock.now().since(since) >= WORKER_TIME_MAX,
             None => {
@@ -105,6 +106,15 @@ impl TrialState<'_, '_, '_, '_> {
     /// possible, so only a first request is rejected with `refusal`.
     pub(super) fn does_not_fit(&self, refusal: Reply) -> TrialStopReason {
         self.ending.map_or(TrialStopReason::Refused(refusal), TrialStopReason::Ends)
+    }
+
+    /// Like `does_not_fit`, for a request with scripts, which may still fit into a large trial.
+    pub(super) fn outgrows(&self, refusal: Reply) -> TrialStopReason {
+        if self.requests == 0 && self.inputs.large.is_some() && !self.inputs.is_large {
+            TrialStopReason::Outgrown
+        } else {
+            self.does_not_fit(refusal)
+        }
     }
 
     /// Ends the entry at the earliest permitted point, without executing another request.

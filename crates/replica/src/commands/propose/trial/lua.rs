@@ -29,10 +29,10 @@ impl From<ReplyError> for AbortReason {
 
 /// Returns why Lua was halted, preferring the more precise reason that `caller` has recorded.
 fn why(halt: StopReason, caller: &mut TrialScriptHost<'_, '_>) -> AbortReason {
-    caller
-        .why
-        .take()
-        .unwrap_or_else(|| reply_to(halt).map_or_else(AbortReason::Failed, AbortReason::Refused))
+    caller.why.take().unwrap_or_else(|| match halt {
+        StopReason::Exceeded(error) => AbortReason::Exceeded(Reply::Error(error)),
+        _ => reply_to(halt).map_or_else(AbortReason::Failed, AbortReason::Refused),
+    })
 }
 
 impl<'c, 't> TrialState<'_, '_, 'c, 't> {
@@ -153,7 +153,7 @@ impl<'c, 't> TrialState<'_, '_, 'c, 't> {
         // Use one script host for all libraries, so that they share one work budget.
         let mut caller = self.caller(self.surroundings(db, spec));
         let (mut libraries, mut bytes) = (Vec::new(), 0);
-        for code in args.iter_from(2).map(|code| self.input.slice_ref(code)) {
+        for code in args.iter_from(2).map(bytes::Bytes::copy_from_slice) {
             let loaded;
             (loaded, caller) = self.lua.load(&code, &self.inputs.node.shared.libraries, caller);
             let library = loaded.map_err(|halt| why(halt, &mut caller))??;

@@ -96,17 +96,15 @@ impl TrialState<'_, '_, '_, '_> {
             && growth > self.growth.max(growth_max)
             && (self.ending.is_some() || self.calls.borrow().keyspace.net_growth()? > growth_max)
         {
-            return Err(self.out_of_memory());
+            return Err(self.does_not_fit(self.memory_error()));
         }
         self.growth = growth;
         Ok(())
     }
 
-    /// Ends the entry or rejects the current request, because that request has used too much
-    /// memory.
-    pub(super) fn out_of_memory(&self) -> TrialStopReason {
+    /// Returns the error for a request that has used too much memory.
+    pub(super) fn memory_error(&self) -> Reply {
         let why = self.inputs.space.why;
-        let reply = if self.is_full() { Reply::error(ErrorCode::Oom, why) } else { too_large() };
-        self.does_not_fit(reply)
+        if self.is_full() { Reply::error(ErrorCode::Oom, why) } else { too_large() }
     }
 }

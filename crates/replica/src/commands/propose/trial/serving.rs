@@ -63,7 +63,8 @@ impl<'c> TrialState<'_, '_, 'c, '_> {
 
     fn has_space(&mut self, request: &TrialRequest<'_>, ticket: &BlockedCommand) -> bool {
         let space = self.space_for(request);
-        self.inputs.clients.is_some_and(|clients| clients.may_carry)
+        // A client that left while the effects are staged would make the whole script run again.
+        self.inputs.clients.is_some_and(|clients| clients.may_carry && !self.inputs.is_large)
             && !ticket.goes_first
             && ticket.part.len() < space.bytes
             && self.calls.borrow().keyspace.position() + 1 < space.position

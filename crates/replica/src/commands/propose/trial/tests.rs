@@ -74,13 +74,14 @@ struct TrialFixture {
     is_given_up: AtomicBool,
     lane_clock: Option<ScriptClock>,
     space: GrowthAllowance,
+    large: Option<LargeTrialLimits>,
     known: Option<free_space::EntryGrowthBounds>,
 }
 
 impl Default for TrialFixture {
     fn default() -> Self {
         let state = || State::open(Box::new(MemoryEngine::new())).unwrap();
-        let lua = Interpreter::new(quorate_script::Limits::default());
+        let lua = Interpreter::new(Limits::default());
         Self {
             leader: state(),
             follower: state(),
@@ -100,6 +101,7 @@ impl Default for TrialFixture {
                 memory: u64::MAX,
                 why: "full",
             },
+            large: None,
             known: Some(free_space::EntryGrowthBounds::default()),
         }
     }
@@ -139,7 +141,8 @@ impl crate::SubscriberCounts for ThreeSubscribers {
 }
 
 impl TrialFixture {
-    /// Runs a trial execution of `parts`, and returns the resulting log entry.
+    /// Runs a trial execution of `parts`, applies any staged pieces, and returns the resulting log
+    /// entry.
     fn make(&mut self, parts: &[u8], killed: &AtomicBool) -> Result<Vec<u8>, ApplyError> {
         self.make_on(None, parts, killed)
     }
@@ -168,6 +171,8 @@ impl TrialFixture {
             is_given_up: &self.is_given_up,
             time_us: &Cell::new(self.timestamp_ms * 1000),
             space: self.space,
+            large: self.large,
+            is_large: false,
             known: self.known,
             clients: None,
             format: self.format,
@@ -179,6 +184,7 @@ impl TrialFixture {
         let made = make_entry(state, &mut self.lua, &input.into(), scripts, &inputs)?;
         (self.messages, self.kept) = (made.messages, made.kept);
         self.runs += inputs.time_us.get() - self.timestamp_ms * 1000;
+        made.pieces.into_iter().flatten().for_each(|piece| drop(self.apply(piece)));
         Ok(made.entry)
     }
 
@@ -549,7 +555,7 @@ fn an_undelivered_element_returns_although_the_memory_reserve_is_used_up() {
     let mut play = TrialFixture { format: 6, known: None, ..TrialFixture::default() };
     (play.space.below_limit, play.space.below_ceiling) = (0, 0);
     let args = OwnedArgs::new(["LIST.RETURN", "q", "LEFT", "job"]);
-    let spec = command::spec(quorate_api::CommandId::ListReturn);
+    let spec = command::spec(CommandId::ListReturn);
     let mut parts = Vec::new();
     entry::put_command(&mut parts, &OwnedCall { spec, args, ..call(&["PING"]) }.as_call());
     assert_eq!(play.play(&parts), [Reply::Int(1)]);
@@ -592,4 +598,81 @@ fn an_entry_ends_after_50_ms_on_the_worker_thread_and_no_script_runs_twice() {
     }
     assert_eq!(play.play(&parts), Vec::from_iter((1..=20).map(Reply::Int)));
     assert_eq!((play.leader.keyspace().applied(), play.runs), (4, 20));
+}
+
+/// Moves all members of a sorted set to a list, and returns them, as Laravel's queue does.
+const MOVE_DUE: &str = "local due = redis.call('ZRANGE', 'delayed', 0, -1)
+    redis.call('ZREMRANGEBYRANK', 'delayed', 0, #due - 1)
+    for i = 1, #due, 100 do redis.call('RPUSH', 'ready', unpack(due, i, i + 99)) end
+    return due";
+
+/// Returns a fixture with 1,000 jobs of 1,000 bytes in the sorted set `delayed`.
+fn with_delayed_jobs() -> TrialFixture {
+    let mut play = TrialFixture { format: 7, ..TrialFixture::default() };
+    let fill = "for i = 1, 1000 do redis.call('ZADD', 'delayed', i, string.rep('j', 996) .. i) end";
+    play.say(&["EVAL", fill, "0"]);
+    play
+}
+
+#[test]
+fn a_script_that_exceeds_an_entry_or_its_memory_is_staged_and_applied_at_once() {
+    let ample = 64 << 20;
+    for (above_bytes, memory, lua_bytes) in
+        [(100_000, ample, ample), (ample, 100_000, ample), (ample, ample, 1 << 20)]
+    {
+        let mut play = with_delayed_jobs();
+        play.large = Some(LargeTrialLimits { above_bytes, bytes: ample });
+        (play.space.memory, play.lua) =
+            (memory as u64, Interpreter::new(Limits::of_memory(lua_bytes)));
+        let (used, mut parts) = (play.leader.keyspace().used_bytes(), Vec::new());
+        put(&mut parts, &["EVAL", MOVE_DUE, "0"]);
+        let entry = play.make(&parts, &AtomicBool::new(false)).unwrap();
+        assert!(entry.len() < 100, "the effects are in the pieces");
+        let staged = play.follower.keyspace();
+        assert!(staged.used_bytes() < used + 300_000, "staged effects are not data");
+        assert_eq!(staged.databases().iter().map(|it| it.keys).sum::<u64>(), 1);
+        let replies = play.apply(entry);
+        assert!(matches!(&*replies, [Reply::Array(jobs)] if jobs.len() == 1000), "{replies:?}");
+        assert_eq!(play.say(&["LLEN", "ready"]), Reply::Int(1000));
+        assert!(play.follower.keyspace().waiting_bytes() < 100_000, "the pieces are gone");
+    }
+}
+
+#[test]
+fn a_staged_script_draws_the_same_members_in_its_trial_as_when_it_is_applied() {
+    let mut play = TrialFixture { format: 7, ..TrialFixture::default() };
+    play.say(&["EVAL", "for i = 1, 1000 do redis.call('SADD', 's', i) end", "0"]);
+    play.large = Some(LargeTrialLimits { above_bytes: 10, bytes: 0 });
+    let mut parts = Vec::new();
+    put(&mut parts, &["INCR", "n"]);
+    put(&mut parts, &["EVAL", "return redis.call('SPOP', 's', 999)", "0"]);
+    put(&mut parts, &["SMEMBERS", "s"]);
+    let replies = play.play(&parts);
+    let [_, Reply::Array(popped), Reply::Set(left)] = &*replies else { panic!("{replies:?}") };
+    assert!(popped.len() == 999 && left.len() == 1 && !popped.contains(&left[0]));
+}
+
+#[test]
+fn a_script_that_exceeds_even_a_large_trial_is_refused_and_stages_nothing() {
+    let mut play = TrialFixture { format: 7, ..TrialFixture::default() };
+    play.large = Some(LargeTrialLimits { above_bytes: ENTRY_BYTES_MAX, bytes: 50 << 20 });
+    let endless = "local v = string.rep('x', 1000000) while true do redis.call('SET', 'k', v) end";
+    let reply = play.say(&["EVAL", endless, "0"]);
+    assert!(
+        matches!(&reply, Reply::Error(it) if it.message.contains("52428800 bytes")),
+        "{reply:?}"
+    );
+    assert!(play.leader.keyspace().applied() < large::PIECES);
+}
+
+#[test]
+fn in_a_full_store_a_script_may_add_as_much_as_the_collections_that_it_removes() {
+    let mut play = with_delayed_jobs();
+    (play.space.below_limit, play.space.below_ceiling, play.known) = (0, 0, None);
+    let copy = "redis.call('ZREM', 'delayed', 'none')
+        for i = 1, 1000 do redis.call('RPUSH', 'ready', string.rep('j', 1000)) end";
+    assert!(
+        matches!(play.say(&["EVAL", copy, "0"]), Reply::Error(it) if it.code == ErrorCode::Oom)
+    );
+    assert!(matches!(play.say(&["EVAL", MOVE_DUE, "0"]), Reply::Array(jobs) if jobs.len() == 1000));
 }

@@ -1,0 +1,95 @@
+//! Predicts from a script's recent calls whether its next call will change anything.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use quorate_env::Mono;
+use xxhash_rust::xxh3::xxh3_64;
+
+/// The most scripts that are remembered. Beyond that, all are forgotten.
+const SCRIPTS_MAX: usize = 4096;
+/// A call that writes raises the script's doubt by this much, and any other call lowers it by one.
+const DOUBT_PER_WRITE: u32 = 3;
+/// Up to this doubt, the next call is tested again at once. A new script writes twice only because
+/// it is stored and marked as used.
+const DOUBT_FORGIVEN: u32 = 4;
+/// At the highest doubt, one call is tested in about a second.
+const DOUBT_MAX: u32 = 12;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Forecast {
+    Reads,
+    Writes,
+    /// The script has written before, and it is time to test it again.
+    Unsure,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Habit {
+    doubt: u32,
+    writes_until: Mono,
+}
+
+/// The habits of scripts and functions, by the hash of their text, SHA1 or name.
+#[derive(Debug, Default)]
+pub(crate) struct ScriptHabits(BTreeMap<u64, Habit>);
+
+impl ScriptHabits {
+    pub(crate) fn forecast(&mut self, script: &[u8], now: Mono) -> Forecast {
+        let hash = xxh3_64(script);
+        match self.0.get(&hash) {
+            Some(habit) if now < habit.writes_until => Forecast::Writes,
+            Some(Habit { doubt: 0, .. }) => Forecast::Reads,
+            Some(_) => Forecast::Unsure,
+            // Some applications never send the same script twice.
+            None => {
+                if self.0.len() == SCRIPTS_MAX {
+                    self.0.clear();
+                }
+                self.0.insert(hash, Habit { doubt: 1, writes_until: now });
+                Forecast::Writes
+            }
+        }
+    }
+
+    /// Records whether a call of `script` has left everything unchanged.
+    pub(crate) fn record(&mut self, script: &[u8], has_only_read: bool, now: Mono) {
+        let Some(habit) = self.0.get_mut(&xxh3_64(script)) else { return };
+        if has_only_read {
+            habit.doubt = habit.doubt.saturating_sub(1);
+            return;
+        }
+        habit.doubt = DOUBT_MAX.min(habit.doubt + DOUBT_PER_WRITE);
+        if habit.doubt > DOUBT_FORGIVEN {
+            habit.writes_until = now + Duration::from_micros(250 << habit.doubt);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Calls a script every millisecond for ten seconds, and returns how many calls were predicted
+    /// to read, and how many calls that write were tested or rehearsed in vain.
+    fn predicted(writes: impl Fn(u64) -> bool) -> (u32, u32) {
+        let (mut habits, mut reads, mut in_vain) = (ScriptHabits::default(), 0, 0);
+        for ms in 0..10_000 {
+            let now = Mono(Duration::from_millis(ms));
+            if habits.forecast(b"script", now) != Forecast::Writes {
+                habits.record(b"script", !writes(ms), now);
+                *(if writes(ms) { &mut in_vain } else { &mut reads }) += 1;
+            }
+        }
+        (reads, in_vain)
+    }
+
+    #[test]
+    fn a_script_that_often_writes_is_rarely_tested_and_an_idle_one_soon_runs_as_a_read() {
+        assert_eq!(predicted(|ms| ms < 2), (9_998, 1));
+        assert!(matches!(predicted(|_| true), (0, ..20)));
+        assert!(matches!(predicted(|ms| ms % 2 == 0), (_, ..20)));
+        assert!(matches!(predicted(|ms| ms < 5_000), (3_900.., _)));
+        assert!(matches!(predicted(|ms| ms % 100 == 0), (9_900, _)));
+    }
+}
