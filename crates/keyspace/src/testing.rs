@@ -17,8 +17,8 @@ use crate::layout::revision::EntryContext;
 use crate::layout::{slot, space, system_space};
 use crate::snapshot::{Restore, export};
 use crate::types::dictionary::LargeMeta;
-use crate::types::packed;
 use crate::types::sorted_set::fences::FENCES_MAX;
+use crate::types::{list, packed};
 
 /// The time at which every test keyspace starts.
 pub(crate) const START_MS: u64 = 1_700_000_000_000;
@@ -45,12 +45,23 @@ impl Default for TestKeyspace {
 impl TestKeyspace {
     /// A fresh keyspace of a cluster in this format. The default is format 1.
     pub(crate) fn in_format(format: u8) -> Self {
-        let mut play = Self::default();
+        Self::on(engine(), format)
+    }
+
+    /// As [`TestKeyspace::in_format`], on an empty `engine`.
+    pub(crate) fn on(engine: Box<dyn Engine>, format: u8) -> Self {
+        let keyspace = Keyspace::open(engine).expect("a fresh keyspace");
+        let mut play = Self { keyspace, now_ms: START_MS, db: 0 };
+        play.set_format(format);
+        play
+    }
+
+    /// Raises the cluster format, in an entry of its own.
+    pub(crate) fn set_format(&mut self, format: u8) {
         let record = Bytes::from(vec![format]);
-        play.entry(|keyspace| {
+        self.entry(|keyspace| {
             keyspace.system_put(system_space::CLUSTER_FORMAT, record).expect("put");
         });
-        play
     }
 
     /// Runs `work` as one entry.
@@ -297,7 +308,10 @@ fn audit_elements(engine: &dyn Engine) {
             let number =
                 |at: usize| u64::from_be_bytes(record.payload()[at..at + 8].try_into().unwrap());
             // For every type, the payload starts with the object ID and the number of elements.
-            assert!(spread.insert(number(0), number(8)).is_none(), "one object, two keys");
+            let is_list = record.kind() == Kind::List;
+            let count =
+                if is_list { list::tests::layout::audit(engine, &record) } else { number(8) };
+            assert!(spread.insert(number(0), count).is_none(), "one object, two keys");
         }
     }
     let mut counts: BTreeMap<u64, u64> = BTreeMap::new();

@@ -97,9 +97,11 @@ fn records_by_tag(
     record: &Record<'_>,
     object: u64,
 ) -> Result<Vec<(u8, u64)>, EngineError> {
+    let mut tags = (DataType::of(record.kind()).records_beside)(on.reader, record, object)?;
     // In every type, the records of elements have tag 0.
-    let mut tags = vec![(0, record.elements_in_records())];
-    tags.extend((DataType::of(record.kind()).records_beside)(on.reader, record, object)?);
+    if tags.iter().all(|(tag, _)| *tag != 0) {
+        tags.insert(0, (0, record.elements_in_records()));
+    }
     Ok(tags)
 }
 

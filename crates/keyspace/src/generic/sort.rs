@@ -83,7 +83,7 @@ fn in_order(
     };
     match record.kind() {
         Kind::List => {
-            let list = list::View::of(on.reader, record)?;
+            let list = list::View::of(on, record)?;
             let mut sorter = Sorter::new(request, is_text, list.len());
             let mut taken = 0;
             while taken < list.len() {
@@ -128,7 +128,7 @@ fn as_they_lie(
     let mut elements = Vec::new();
     match record.kind() {
         Kind::List => {
-            let list = list::View::of(on.reader, record)?;
+            let list = list::View::of(on, record)?;
             let (skipped, taken) = of(list.len());
             let first = if request.is_descending { list.len() - skipped - taken } else { skipped };
             list.visit(first, taken, &mut |element| {

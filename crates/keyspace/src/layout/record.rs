@@ -9,7 +9,7 @@
 //! can then be added without moving the payload ([`Head::keeps_expiry_space`]).
 //!
 //! The payload of a string is its value, and the payload of a small collection contains all its
-//! elements. A large collection is marked by a flag and stores each element in a separate record.
+//! elements. A large collection is marked by a flag and stores its elements in separate records.
 //! Its payload contains the object ID (u64) under which these records are stored.
 
 use std::borrow::Cow;
@@ -338,8 +338,8 @@ impl<'a> Record<'a> {
         }
     }
 
-    /// Returns the number of elements that are stored in separate records. Every type stores this
-    /// number after the object ID.
+    /// Returns the number of elements of a large collection, or 0 for any other value. Every type
+    /// stores this number after the object ID. A list may have fewer records than elements.
     pub(crate) fn elements_in_records(&self) -> u64 {
         let count = || Decoder::new(self.payload().get(size_of::<u64>()..)?).u64();
         self.brief.object().and_then(|_| count()).unwrap_or_default()

@@ -30,7 +30,7 @@ pub(crate) struct DataType {
     /// Returns the reply of OBJECT ENCODING.
     pub(crate) encoding: fn(&Record<'_>) -> &'static str,
     /// Returns the auxiliary records that a large value with this object ID has in addition to its
-    /// elements.
+    /// elements. A type whose elements share records also returns their tag.
     pub(crate) records_beside: fn(&dyn Reader, &Record<'_>, u64) -> ReadResult<Tags>,
     /// Builds the reply of KV.CONTENT, from which DUMP is made. A new type should reply in the same
     /// form as a stream.

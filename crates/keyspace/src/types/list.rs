@@ -1,18 +1,17 @@
 //! Dispatches the list commands and resolves their index arguments.
 //!
-//! Like other small collections, a small list is stored in the key's record. A large list stores
-//! each element in a separate record, under a position that does not change when other elements are
-//! pushed or popped:
-//!
-//! ```text
-//! the key's payload                   object u64 | count u64 | position of the first u64
-//! 03 | object u64 | 00 | position u64 -> element
-//! ```
+//! Like other small collections, a small list is stored in the key's record ([`small`]). A large
+//! list has separate records for long elements and for chunks of short elements ([`large`]). The
+//! commands use [`View`] and [`ListEditor`], which hide the difference.
 
 mod change;
+mod chunk;
 mod data_type;
 mod editing;
+mod large;
+mod large_editing;
 mod read;
+mod small;
 mod view;
 
 use quorate_api::{Args, CommandId as Id, Reply};
@@ -65,6 +64,16 @@ pub(crate) enum End {
 }
 
 impl End {
+    fn opposite(self) -> Self {
+        self.pick(Self::Right, Self::Left)
+    }
+
+    /// Returns the value that belongs to this end.
+    #[inline]
+    fn pick<T>(self, left: T, right: T) -> T {
+        if self == Self::Left { left } else { right }
+    }
+
     fn parse(word: &[u8]) -> Option<Self> {
         if word.eq_ignore_ascii_case(b"LEFT") {
             Some(Self::Left)
@@ -112,4 +121,4 @@ pub(crate) use editing::ListEditor;
 pub(crate) use view::View;
 
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;

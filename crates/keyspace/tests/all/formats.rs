@@ -1,7 +1,7 @@
-//! Tests random sequences of the commands whose execution changed in cluster format 3.
+//! Tests random sequences of the commands whose execution changed in cluster format 3 or 7.
 //!
-//! In format 2, the commands must produce the same digest as Quorate 0.2.0. Both formats must
-//! produce the same data, including in a dry run.
+//! In the preceding format, the commands must produce the same digest as the release of that
+//! format. Both formats must produce the same data, including in a dry run.
 
 use quorate_api::{OwnedArgs, Reply, Spec, command};
 use quorate_engine::MemoryEngine;
@@ -69,6 +69,33 @@ const OTHERS: &[&str] = &[
     "MEMORY USAGE s/l/x/h SAMPLES #3",
 ];
 
+/// List commands, which store short elements in chunks from format 7 on. The list `l` becomes long,
+/// and `m` often changes from small to large.
+const LISTS: &[&str] = &[
+    "LPUSH/RPUSH l #40 #40 #40 #40 #40 #40 #40 #40 #40 #40 #40 #40 #40 #40 #40 #40 @20 @20 @300",
+    "LPUSH/RPUSH l/m #40 #40 @200 @200 #40 #40",
+    "LPUSHX/RPUSHX l/m #40/@1500",
+    "LPOP/RPOP l/m",
+    "LPOP/RPOP l/m #12",
+    "LMPOP 2 m l LEFT/RIGHT COUNT 1/2/9",
+    "BLPOP/BRPOP m l 0",
+    "LMOVE l/m l/m LEFT/RIGHT LEFT/RIGHT",
+    "LSET l/m #400/#9/-1 #40/@600",
+    "LINSERT l/m BEFORE/AFTER #40 #40/@600",
+    "LINSERT m BEFORE/AFTER #40 @900",
+    "LREM l/m 0/1/1/2/-1/-1/-3 #40",
+    "LTRIM l #4 -1/-2/-5",
+    "LTRIM m #9 #20",
+    "LIST.RETURN l/m LEFT/RIGHT #40 @300",
+    "LIST.UNMOVE l/m l/m LEFT/RIGHT LEFT/RIGHT #40",
+    "KV.RESTORE m 0 REPLACE  list #40 @400 #40 #40 @400 #40 #40",
+    "COPY l/m n REPLACE",
+    "LINDEX l/m/n #400/-1",
+    "LRANGE l/m/n #300 #400/-1",
+    "LPOS l/m/n #40 RANK 1/2/-1/-3 COUNT #3 MAXLEN 0/#300",
+    "OBJECT ENCODING l/m",
+];
+
 struct TestRng(u64);
 
 impl TestRng {
@@ -112,26 +139,42 @@ fn in_format(format: u8) -> Keyspace {
     keyspace
 }
 
-#[test]
-fn in_format_2_idempotent_requests_produce_the_digest_of_version_0_2_0() {
-    let (mut keyspace, mut rng, mut sequence) = (in_format(2), TestRng(1), 0);
+/// The digest after random idempotent requests, whose replies are part of the state.
+fn digest_after(format: u8, lines: &[&str]) -> u64 {
+    let (mut keyspace, mut rng, mut sequence) = (in_format(format), TestRng(1), 0);
     for _ in 0..600 {
         begin(&mut keyspace);
-        for (spec, args) in rng.entry(&[SAME, OTHERS].concat()) {
+        for (spec, args) in rng.entry(lines) {
             let reply = keyspace.apply(0, spec, args.as_args()).unwrap();
             sequence += 1;
             keyspace.once_after(b"client", sequence, 0, &reply).unwrap();
         }
         keyspace.finish().unwrap();
     }
-    assert_eq!(keyspace.digest(), 4_438_868_428_122_965_097);
+    keyspace.digest()
+}
+
+#[test]
+fn in_format_2_idempotent_requests_produce_the_digest_of_version_0_2_0() {
+    assert_eq!(digest_after(2, &[SAME, OTHERS].concat()), 4_438_868_428_122_965_097);
+}
+
+#[test]
+fn in_format_6_list_commands_produce_the_digest_of_version_0_6_0() {
+    let lines = [LISTS, &["MEMORY USAGE l/m SAMPLES #3"]].concat();
+    assert_eq!(digest_after(6, &lines), 1_954_089_396_819_949_508);
 }
 
 #[test]
 fn both_formats_give_the_same_replies_directly_and_in_a_dry_run() {
-    let (mut keyspaces, mut rng) = ([in_format(2), in_format(3)], TestRng(2));
+    assert_same_replies([2, 3], SAME);
+    assert_same_replies([6, 7], LISTS);
+}
+
+fn assert_same_replies(formats: [u8; 2], lines: &[&str]) {
+    let (mut keyspaces, mut rng) = (formats.map(in_format), TestRng(2));
     for nth in 0..400 {
-        let entry = rng.entry(SAME);
+        let entry = rng.entry(lines);
         let run = |keyspace: &mut Keyspace| {
             begin(keyspace);
             let tried = |(spec, args): &(&'static Spec, OwnedArgs)| {

@@ -315,7 +315,7 @@ fn a_write_leaves_the_event_loop_if_it_removes_thousands_of_elements_but_not_a_f
         assert!(took < SOON, "{command:?} {answer:?} {took:?}");
     }
     let many: [&[&str]; 4] = [
-        &["LTRIM", "l", "0", "1000"],
+        &["RPOP", "l", "13995"],
         &["SPOP", "s", "14000"],
         &["ZRANGESTORE", "to", "z", "0", "9999"],
         &["ZREMRANGEBYSCORE", "z", "-inf", "14900"],

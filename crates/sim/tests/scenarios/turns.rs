@@ -18,6 +18,8 @@ const EXCESS_MAX: u64 = 32 * 1024;
 const LARGE: usize = 40_000;
 const MEDIUM: usize = 2_500;
 const REPEATED: usize = 20;
+/// A search of this many short list elements counts as one record.
+const SEARCHED_PER_RECORD: usize = 8;
 const LAST_BYTE: &str = "4194303";
 
 /// The most expensive call of each command. `$` marks the keys of [`Fixture`].
@@ -347,7 +349,7 @@ fn entries_and_scripts_without_a_budget_are_found() {
     plant(Some(PlantedBug::NoBudget));
     let cases = [
         ("SINTERCARD 2 $s $s", CallMode::InTransaction),
-        ("LREM $l 0 none", CallMode::BehindARename),
+        ("LPOP $l 99999", CallMode::BehindARename),
         ("ZUNIONSTORE to 1 $z", CallMode::BeforeAScript),
         ("EVAL LOOP 1 $s", CallMode::Alone),
         ("BITCOUNT $b", CallMode::RepeatedInTransaction),
@@ -410,7 +412,7 @@ fn a_member_that_catches_up_on_many_costly_entries_yields_between_them() {
     let mut sim = Sim::new(1, 3);
     let leader = sim.leader().unwrap();
     let follower = leader % 3 + 1;
-    let elements = Vec::from_iter((0..MEDIUM).map(|n| n.to_string()));
+    let elements = Vec::from_iter((0..MEDIUM * SEARCHED_PER_RECORD).map(|n| n.to_string()));
     let push = Vec::from_iter(["RPUSH", "l"].into_iter().chain(elements.iter().map(|it| &**it)));
     sim.ask(leader, &push);
     sim.cut_both_ways(leader, follower);
@@ -428,6 +430,6 @@ fn a_short_log_of_much_work_is_not_left_for_the_next_start_to_replay() {
     let mut data = Fixture(Sim::with(1, 1, |_| (), adjust, |_| ()));
     data.restore('l', LARGE);
     let before = data.0.status(1).snapshots_made;
-    data.send(&vec![words(&format!("LREM l{LARGE} 0 none")); 10]);
+    data.send(&vec![words(&format!("LREM l{LARGE} 0 none")); 10 * SEARCHED_PER_RECORD]);
     data.0.until("a snapshot is made", |sim| sim.status(1).snapshots_made > before);
 }

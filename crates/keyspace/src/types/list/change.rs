@@ -62,19 +62,6 @@ fn positive(text: &[u8]) -> Result<u64, EarlyExit> {
     count.ok_or_else(|| Reply::err("value is out of range, must be positive").into())
 }
 
-fn take(
-    on: &mut WriteContext<'_>,
-    list: &mut ListEditor<'_>,
-    end: End,
-    count: u64,
-) -> Result<Vec<Reply>, EarlyExit> {
-    let mut taken = Vec::new();
-    for _ in 0..count.min(list.len()) {
-        taken.extend(list.pop(on, end)?.map(Reply::Bulk));
-    }
-    Ok(taken)
-}
-
 /// LPOP, RPOP key [count].
 pub(super) fn pop(on: &mut WriteContext<'_>, id: Id, args: Args<'_>) -> Outcome {
     let end = if id == Id::Lpop { End::Left } else { End::Right };
@@ -86,12 +73,12 @@ pub(super) fn pop(on: &mut WriteContext<'_>, id: Id, args: Args<'_>) -> Outcome 
     if list.len() == 0 {
         return Ok(if count.is_some() { Reply::NilArray } else { Reply::Nil });
     }
-    let mut taken = take(on, &mut list, end, count.unwrap_or(1))?;
+    let reply = match count {
+        Some(count) => Reply::Array(list.pop_many(on, end, count)?),
+        None => list.pop(on, end)?.map_or(Reply::Nil, Reply::Bulk),
+    };
     list.close_as(on, popped(end))?;
-    Ok(match count {
-        Some(_) => Reply::Array(taken),
-        None => taken.pop().unwrap_or(Reply::Nil),
-    })
+    Ok(reply)
 }
 
 /// LSET key index element.
@@ -153,12 +140,7 @@ pub(super) fn linsert(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
     let Some(pivot) = places(on, &list, End::Left, args.at(3), 1)?.pop() else {
         return Ok(Reply::Int(-1));
     };
-    let (before, rest) = (pivot + behind, list.len() - pivot - behind);
-    // The shorter side is moved.
-    let (end, moved) = if before < rest { (End::Left, before) } else { (End::Right, rest) };
-    let moved = list.lift(on, end, moved)?;
-    list.push(on, end, args.at(4))?;
-    moved.iter().try_for_each(|element| list.push(on, end, element))?;
+    list.insert(on, pivot + behind, args.at(4))?;
     let count = list.len();
     list.close_as(on, Event::list("linsert"))?;
     Ok(length(count))
@@ -189,15 +171,7 @@ fn remove(
     // The longest run stays where it is, so no more elements are moved than were searched.
     let choices = if on.store.format() >= LREM_FORMAT { usize::MAX } else { 1 };
     let stays = runs(&removed, len).take(choices).max_by_key(|run| run.end - run.start);
-    let stays = stays.unwrap_or_default();
-    for (end, count) in [(End::Left, stays.start), (End::Right, len - stays.end)] {
-        for (nth, element) in (0..).zip(list.lift(on, end, count)?) {
-            let place = if end == End::Left { stays.start - 1 - nth } else { stays.end + nth };
-            if removed.binary_search(&place).is_err() {
-                list.push(on, end, &element)?;
-            }
-        }
-    }
+    list.remove_at(on, &removed, &stays.unwrap_or_default())?;
     list.close_as(on, Event::list("lrem"))?;
     Ok(removed.len() as u64)
 }
@@ -347,7 +321,7 @@ pub(super) fn lmpop(on: &mut WriteContext<'_>, first: usize, args: Args<'_>) -> 
     for key in args.iter_from(first + 1).take(keys) {
         let mut list = ListEditor::open(on, key)?;
         if list.len() > 0 {
-            let taken = take(on, &mut list, end, count)?;
+            let taken = list.pop_many(on, end, count)?;
             list.close_as(on, popped(end))?;
             return Ok(Reply::Array(vec![Reply::bulk(key), Reply::Array(taken)]));
         }

@@ -6,6 +6,7 @@ use quorate_api::Reply;
 use quorate_engine::Reader;
 use quorate_rdb::{self as rdb, Piece, PieceSize};
 
+use super::large::{self, Large};
 use super::{End, ListEditor, View};
 use crate::context::applying::WriteContext;
 use crate::context::reading::ReadContext;
@@ -19,10 +20,12 @@ use crate::types::restoring::{Elements, ReplaceMode, Target};
 pub(crate) const TYPE: DataType = DataType {
     read: Some(super::read),
     encoding: |record| if record.head().is_spread { "quicklist" } else { "listpack" },
-    records_beside: |_, _, _| Ok(Vec::new()),
+    records_beside: |_, record, _| {
+        Ok(vec![(large::ELEMENTS, Large::decode(record.payload())?.middle.records)])
+    },
     content,
     rdb: rdb::Kind::List,
-    rdb_elements: |reader, record| Ok(Some(View::of(reader, record)?.len())),
+    rdb_elements: |reader, record| Ok(Some(View::unlimited(reader, record)?.len())),
     next_piece,
     next_group_part: |_, _, _| Ok(None),
     are_valid: |_| true,
@@ -30,7 +33,7 @@ pub(crate) const TYPE: DataType = DataType {
 };
 
 fn content(on: &ReadContext<'_>, record: &Record<'_>) -> Outcome {
-    let list = View::of(on.reader, record)?;
+    let list = View::of(on, record)?;
     let mut elements = Vec::new();
     list.visit(0, list.len(), &mut |element| {
         elements.push(dictionary::reply(element, on.copies));
@@ -44,7 +47,7 @@ fn next_piece(
     reader: &dyn Reader,
     record: &Record<'_>,
 ) -> ReadResult<Option<Piece>> {
-    let list = View::of(reader, record)?;
+    let list = View::unlimited(reader, record)?;
     let (mut elements, mut fill) = (Vec::new(), PieceSize::default());
     list.visit(cursor.at, list.len().saturating_sub(cursor.at), &mut |element| {
         elements.push(element.to_vec());

@@ -1,24 +1,26 @@
 //! Modifies a list during a write command. The handler opens the list, changes its elements, and
 //! closes it, which writes the key's record once.
 
-use std::ops::ControlFlow;
+use std::ops::Range;
 
 use bytes::Bytes;
-use quorate_api::Kind;
+use quorate_api::{Kind, Reply};
 use quorate_engine::EngineError;
 
 use super::End;
-use super::view::{self, LargeMeta, View};
+use super::large::Run;
+use super::large_editing::LargeEditor;
+use super::small::SmallEditor;
+use super::view::{self, Payer, View};
 use crate::context::applying::WriteContext;
 use crate::context::stop::EarlyExit;
-use crate::layout::record::{Head, RecordSummary};
+use crate::layout::copies::{COPY_BYTES_MAX, ELEMENT_BYTES};
+use crate::layout::record::{Head, Record, RecordSummary};
 use crate::store::KeyLocation;
 use crate::store::event::Event;
+use crate::store::meter::MeteredEngine;
 use crate::types::packed;
 use crate::types::returns::remove_emptied;
-
-/// The initial position of the first element of a large list, so that there is space on both sides.
-const MIDDLE: u64 = 1 << 63;
 
 pub(crate) struct ListEditor<'k> {
     place: KeyLocation<'k>,
@@ -29,8 +31,8 @@ pub(crate) struct ListEditor<'k> {
 }
 
 enum Form {
-    Packed { bytes: Vec<u8>, count: u64 },
-    Spread(LargeMeta),
+    Small(SmallEditor),
+    Large(LargeEditor),
 }
 
 impl<'k> ListEditor<'k> {
@@ -40,11 +42,11 @@ impl<'k> ListEditor<'k> {
         let place = on.place(key);
         let found = on.find_collection(&place, Kind::List, |record| {
             let payload = record.payload();
-            Ok(if record.head().is_spread {
-                Form::Spread(LargeMeta::decode(payload)?)
+            if record.head().is_spread {
+                LargeEditor::open(payload).map(Form::Large)
             } else {
-                Form::Packed { bytes: payload.to_vec(), count: packed::count(payload)? as u64 }
-            })
+                SmallEditor::open(payload).map(Form::Small)
+            }
         })?;
         let Some((old, head, form)) = found else { return Ok(Self::new(on, place, None)) };
         Ok(Self { place, old: Some(old), head, form, changed: false })
@@ -58,7 +60,7 @@ impl<'k> ListEditor<'k> {
     ) -> Self {
         let head = Head::new(Kind::List, on.revision);
         let changed = old.is_some();
-        Self { place, old, head, form: Form::Packed { bytes: Vec::new(), count: 0 }, changed }
+        Self { place, old, head, form: Form::Small(SmallEditor::default()), changed }
     }
 
     /// Sets the key's expiry.
@@ -69,18 +71,18 @@ impl<'k> ListEditor<'k> {
 
     pub(crate) fn len(&self) -> u64 {
         match &self.form {
-            Form::Packed { count, .. } => *count,
-            Form::Spread(spread) => spread.count,
+            Form::Small(small) => small.len(),
+            Form::Large(large) => large.len(),
         }
     }
 
     /// Returns a read-only view of the list.
     pub(super) fn view<'a>(&'a self, on: &'a WriteContext<'_>) -> View<'a> {
         let form = match &self.form {
-            Form::Packed { bytes, count } => view::Form::Packed { bytes, count: *count },
-            Form::Spread(spread) => view::Form::Spread(*spread),
+            Form::Small(small) => view::Form::Small { bytes: small.bytes(), count: small.len() },
+            Form::Large(large) => view::Form::Large(large.as_large()),
         };
-        View::new(on.store.engine(), form)
+        View { reader: on.store.engine(), payer: Payer::Write(on.store.meter()), form }
     }
 
     /// Adds an element at an end.
@@ -88,28 +90,15 @@ impl<'k> ListEditor<'k> {
         &mut self,
         on: &mut WriteContext<'_>,
         end: End,
-        value: &[u8],
+        element: &[u8],
     ) -> Result<(), EngineError> {
         self.changed = true;
-        if let Form::Packed { bytes, count } = &mut self.form {
-            let fits = bytes.len() + packed::weight(value, b"") <= packed::BYTES_MAX;
-            if fits && *count < packed::ELEMENTS_MAX as u64 {
-                let at = if end == End::Left { 0 } else { bytes.len() };
-                let mut element = Vec::with_capacity(packed::weight(value, b""));
-                packed::put(&mut element, value, b"");
-                bytes.splice(at..at, element);
-                *count += 1;
-                return Ok(());
-            }
+        if let Form::Small(small) = &mut self.form
+            && small.push(end, element)
+        {
+            return Ok(());
         }
-        let spread = self.make_spread(on)?;
-        let place = if end == End::Left { -1 } else { i128::from(spread.count) };
-        on.store.put_copy(spread.key(place).as_slice(), value)?;
-        spread.count += 1;
-        if end == End::Left {
-            spread.first -= 1;
-        }
-        Ok(())
+        self.make_large(on)?.push(on.store, end, element)
     }
 
     /// Removes the element at an end.
@@ -118,60 +107,67 @@ impl<'k> ListEditor<'k> {
         on: &mut WriteContext<'_>,
         end: End,
     ) -> Result<Option<Bytes>, EngineError> {
-        let Some(last) = self.len().checked_sub(1) else { return Ok(None) };
-        let place = if end == End::Left { 0 } else { last };
-        let value = self.view(on).get(place)?.map(|value| value.into_bytes());
-        self.discard(on, end)?;
-        Ok(value)
+        let mut popped = None;
+        self.take(on, (end, 1), |element| popped = Some(element))?;
+        Ok(popped)
     }
 
-    /// Removes the element at an end without reading it. The list must not be empty.
-    fn discard(&mut self, on: &mut WriteContext<'_>, end: End) -> Result<(), EngineError> {
-        let place = if end == End::Left { 0 } else { self.len() - 1 };
-        self.changed = true;
-        match &mut self.form {
-            Form::Packed { bytes, count } => {
-                let nth = usize::try_from(place).unwrap_or(usize::MAX);
-                let range = packed::elements(bytes).nth(nth).map(|element| element.range());
-                if let Some(range) = range {
-                    bytes.drain(range);
-                }
-                *count -= 1;
-            }
-            Form::Spread(spread) => {
-                on.store.delete(spread.key(place.into()).as_slice())?;
-                spread.count -= 1;
-                if end == End::Left {
-                    spread.first += 1;
-                }
-            }
-        }
-        Ok(())
+    /// Removes up to `count` elements at an end, and returns them, the outermost first.
+    pub(super) fn pop_many(
+        &mut self,
+        on: &mut WriteContext<'_>,
+        end: End,
+        count: u64,
+    ) -> Result<Vec<Reply>, EngineError> {
+        let mut popped = Vec::new();
+        self.take(on, (end, count), |element| popped.push(Reply::Bulk(element)))?;
+        Ok(popped)
     }
 
-    /// Replaces one element.
+    fn take(
+        &mut self,
+        on: &mut WriteContext<'_>,
+        (end, count): (End, u64),
+        mut receive: impl FnMut(Bytes),
+    ) -> Result<(), EngineError> {
+        let (count, copies) = (count.min(self.len()), on.copies);
+        self.changed |= count > 0;
+        let large = match &mut self.form {
+            Form::Small(small) => {
+                small.remove(end, count, |element| receive(copies.copy(element)));
+                return Ok(());
+            }
+            Form::Large(large) => large,
+        };
+        let mut receive_run = |engine: &MeteredEngine, run: Run<'_>| {
+            match run {
+                Run::One(element) => receive(copies.keep(element)),
+                Run::Chunk(chunk) => {
+                    // The engine has counted one record, but each element becomes a reply.
+                    engine.meter.spend(chunk.len())?;
+                    engine.keep_reply(chunk.count() * ELEMENT_BYTES)?;
+                    chunk.elements(end).for_each(|element| receive(copies.copy(element)));
+                }
+            }
+            Ok(())
+        };
+        large.remove(on.store, end, count, Some(&mut receive_run))
+    }
+
+    /// Replaces the element at `index`, which must exist.
     pub(super) fn set(
         &mut self,
         on: &mut WriteContext<'_>,
-        place: u64,
-        value: &[u8],
+        index: u64,
+        element: &[u8],
     ) -> Result<(), EngineError> {
         self.changed = true;
-        if let Form::Packed { bytes, .. } = &mut self.form {
-            let nth = usize::try_from(place).unwrap_or(usize::MAX);
-            let Some(range) = packed::elements(bytes).nth(nth).map(|element| element.range())
-            else {
-                return Ok(());
-            };
-            if bytes.len() - range.len() + packed::weight(value, b"") <= packed::BYTES_MAX {
-                let mut element = Vec::new();
-                packed::put(&mut element, value, b"");
-                bytes.splice(range, element);
-                return Ok(());
-            }
+        if let Form::Small(small) = &mut self.form
+            && small.set(index, element)
+        {
+            return Ok(());
         }
-        let spread = self.make_spread(on)?;
-        on.store.put_copy(spread.key(place.into()).as_slice(), value)
+        self.make_large(on)?.set(on.store, index, element)
     }
 
     /// Keeps only `count` elements from `first` on.
@@ -181,62 +177,69 @@ impl<'k> ListEditor<'k> {
         first: u64,
         count: u64,
     ) -> Result<(), EngineError> {
-        let behind = self.len() - first - count;
+        self.changed = true;
         // If no element is left, the list is removed as a whole, and housekeeping removes its
         // elements later.
         if count == 0 && self.old.is_some() {
-            self.form = Form::Packed { bytes: Vec::new(), count: 0 };
-            self.changed = true;
+            self.form = Form::Small(SmallEditor::default());
             return Ok(());
         }
-        for _ in 0..first {
-            self.discard(on, End::Left)?;
-        }
-        for _ in 0..behind {
-            self.discard(on, End::Right)?;
+        for (end, count) in [(End::Left, first), (End::Right, self.len() - first - count)] {
+            match &mut self.form {
+                Form::Small(small) => small.remove(end, count, |_| ()),
+                Form::Large(large) => large.remove(on.store, end, count, None)?,
+            }
         }
         Ok(())
     }
 
-    /// Removes `count` elements at `end`, and returns them, the innermost first. Pushing them in
-    /// this order puts them back.
-    pub(super) fn lift(
+    /// Inserts an element so that it has the index `index`. The shorter side of the list is moved.
+    pub(super) fn insert(
         &mut self,
         on: &mut WriteContext<'_>,
-        end: End,
-        count: u64,
-    ) -> Result<Vec<Bytes>, EngineError> {
-        let (mut elements, first) =
-            (Vec::new(), if end == End::Left { 0 } else { self.len() - count });
-        let mut kept = Ok(());
-        self.view(on).visit(first, count, &mut |element| {
-            let element = element.to_bytes();
-            kept = on.store.metered().keep_reply(element.len());
-            elements.push(element);
-            if kept.is_ok() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
-        })?;
-        kept?;
-        if end == End::Left {
-            elements.reverse();
+        index: u64,
+        element: &[u8],
+    ) -> Result<(), EngineError> {
+        self.changed = true;
+        let behind = self.len() - index;
+        let (end, outside) = if index < behind { (End::Left, index) } else { (End::Right, behind) };
+        if let Form::Large(large) = &mut self.form {
+            return large.insert(on.store, (end, outside), element);
         }
-        (0..count).try_for_each(|_| self.discard(on, end))?;
-        Ok(elements)
+        // Any of these pushes may make the list large. Which one does is part of the digest.
+        let mut moved = Vec::new();
+        self.take(on, (end, outside), |element| moved.push(element))?;
+        self.push(on, end, element)?;
+        moved.iter().rev().try_for_each(|element| self.push(on, end, element))
+    }
+
+    /// Removes the elements at `indexes`, which ascend. `stays` is a range between two of these
+    /// indexes, or between one of them and an end, whose elements are not moved.
+    pub(super) fn remove_at(
+        &mut self,
+        on: &mut WriteContext<'_>,
+        indexes: &[u64],
+        stays: &Range<u64>,
+    ) -> Result<(), EngineError> {
+        self.changed = true;
+        match &mut self.form {
+            Form::Small(small) => small.remove_at(indexes),
+            Form::Large(large) => large.remove_at(on.store, indexes, stays)?,
+        }
+        Ok(())
     }
 
     /// Moves the elements to separate records, unless they are already stored that way.
-    fn make_spread(&mut self, on: &mut WriteContext<'_>) -> Result<&mut LargeMeta, EngineError> {
-        if let Form::Packed { bytes, count } = &self.form {
+    fn make_large(&mut self, on: &mut WriteContext<'_>) -> Result<&mut LargeEditor, EngineError> {
+        if let Form::Small(small) = &self.form {
+            let elements = packed::elements(small.bytes()).map(|element| element.name);
             // One command never creates two large collections, so its revision is a unique id for
             // this one.
-            let spread = LargeMeta { object: on.revision, count: *count, first: MIDDLE };
-            for (place, element) in (0..).zip(packed::elements(bytes)) {
-                on.store.put_copy(spread.key(place).as_slice(), element.name)?;
-            }
-            self.form = Form::Spread(spread);
+            self.form = Form::Large(LargeEditor::create(on.store, on.revision, elements)?);
         }
         match &mut self.form {
-            Form::Spread(spread) => Ok(spread),
-            Form::Packed { .. } => unreachable!("it was just changed"),
+            Form::Large(large) => Ok(large),
+            Form::Small(_) => unreachable!("it was just changed"),
         }
     }
 
@@ -265,24 +268,31 @@ impl<'k> ListEditor<'k> {
         if !self.changed {
             return Ok(());
         }
+        let is_empty = self.len() == 0;
         let Self { place, old, head, form, .. } = self;
-        let head = Head { revision: on.revision, ..head };
-        let removed = match form {
-            Form::Packed { count: 0, .. } | Form::Spread(LargeMeta { count: 0, .. }) => old,
-            Form::Packed { bytes, .. } => {
-                let head = Head { is_spread: false, ..head };
-                on.store.write_whole(&place, old.as_ref(), head, &bytes)?;
-                None
+        let is_spread = matches!(form, Form::Large(_));
+        let head = Head { revision: on.revision, is_spread, ..head };
+        match form {
+            _ if is_empty => {}
+            Form::Small(small) => {
+                on.store.write_whole(&place, old.as_ref(), head, small.bytes())?
             }
-            Form::Spread(spread) => {
-                let head = Head { is_spread: true, ..head };
-                on.store.write_whole(&place, old.as_ref(), head, spread.encode().as_flattened())?;
-                None
+            Form::Large(large) => {
+                let large = large.as_large();
+                let (bytes, encode) = (large.encoded_bytes(), |out: &mut _| large.encode(out));
+                if bytes > COPY_BYTES_MAX {
+                    on.store.write(&place, old.as_ref(), Record::build(head, bytes, encode))?;
+                } else {
+                    on.store.write_small(&place, old.as_ref(), head, encode)?;
+                }
             }
-        };
+        }
         if on.store.tells_any() {
             events.iter().for_each(|event| on.notify(&place, *event));
         }
-        removed.map_or(Ok(()), |old| remove_emptied(on, &place, &old, head.kind))
+        match old {
+            Some(old) if is_empty => remove_emptied(on, &place, &old, head.kind),
+            _ => Ok(()),
+        }
     }
 }

@@ -13,8 +13,7 @@ use crate::types::dictionary::reply;
 /// LLEN key.
 pub(super) fn llen(on: &ReadContext<'_>, args: Args<'_>) -> Outcome {
     let record = on.find_kind(args.at(1), Kind::List)?;
-    let count =
-        record.map_or(Ok(0), |record| View::of(on.reader, &record).map(|list| list.len()))?;
+    let count = record.map_or(Ok(0), |record| View::of(on, &record).map(|list| list.len()))?;
     Ok(Reply::Int(i64::try_from(count).unwrap_or(i64::MAX)))
 }
 
@@ -22,9 +21,14 @@ pub(super) fn llen(on: &ReadContext<'_>, args: Args<'_>) -> Outcome {
 pub(super) fn lindex(on: &ReadContext<'_>, args: Args<'_>) -> Outcome {
     let Some(record) = on.find_kind(args.at(1), Kind::List)? else { return Ok(Reply::Nil) };
     let index = number::parse_or_error(args.at(2))?;
-    let list = View::of(on.reader, &record)?;
+    let list = View::of(on, &record)?;
     let Some(place) = place_of(index, list.len()) else { return Ok(Reply::Nil) };
-    Ok(list.get(place)?.map_or(Reply::Nil, |element| reply(&element, on.copies)))
+    let mut found = Reply::Nil;
+    list.visit(place, 1, &mut |element| {
+        found = reply(element, on.copies);
+        ControlFlow::Break(())
+    })?;
+    Ok(found)
 }
 
 /// LRANGE key start stop.
@@ -32,7 +36,7 @@ pub(super) fn lrange(on: &ReadContext<'_>, args: Args<'_>) -> Outcome {
     let (start, stop) = (number::parse_or_error(args.at(2))?, number::parse_or_error(args.at(3))?);
     let mut elements = Vec::new();
     if let Some(record) = on.find_kind(args.at(1), Kind::List)? {
-        let list = View::of(on.reader, &record)?;
+        let list = View::of(on, &record)?;
         let (first, count) = range_of(start, stop, list.len());
         list.visit(first, count, &mut |element| {
             elements.push(reply(element, on.copies));
@@ -97,7 +101,7 @@ pub(super) fn lpos(on: &ReadContext<'_>, args: Args<'_>) -> Outcome {
     if let Some(record) = on.find_kind(args.at(1), Kind::List)? {
         let end = if rank < 0 { End::Right } else { End::Left };
         let compared = if compared_max == 0 { u64::MAX } else { compared_max };
-        View::of(on.reader, &record)?.search((end, compared), args.at(2), &mut |place| {
+        View::of(on, &record)?.search((end, compared), args.at(2), &mut |place| {
             places.push(place);
             if places.len() < enough { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
         })?;

@@ -1,9 +1,23 @@
-//! Tests the replies of the list commands, and compares small and large lists with a reference
-//! model.
+//! Tests the replies of the list commands.
 
-use std::collections::VecDeque;
+pub(crate) mod layout;
+mod model;
+mod work;
 
-use crate::testing::{TestKeyspace, TestRng, audit, play};
+use std::path::Path;
+
+use quorate_engine::testing::ThreadedEngine;
+use quorate_engine::{DiskFactory, DiskOptions, Engine, EngineFactory};
+
+use crate::testing::play;
+
+/// A disk engine whose buffers are so small that a large list does not fit into them.
+fn disk(dir: &Path) -> impl Engine + use<> {
+    let options = DiskOptions { cache_bytes: 64 * 1024, flush_bytes: 128 * 1024 };
+    let mut engine = DiskFactory::new(options).fresh(dir).unwrap();
+    engine.seal(b"").unwrap();
+    ThreadedEngine::inline(engine)
+}
 
 const WRONG_TYPE: &str = "(WrongType) Operation against a key holding the wrong kind of value";
 
@@ -112,63 +126,4 @@ fn lpos_searches_from_either_end() {
         ),
         ("LPOS l a MAXLEN", "(Err) syntax error"),
     ]);
-}
-
-/// Runs one random command on both the list and its model, and compares the replies.
-fn step(play: &mut TestKeyspace, model: &mut VecDeque<String>, rng: &mut TestRng, grows: bool) {
-    let value = "v".repeat(1 + usize::try_from(rng.below(20)).unwrap()) + &rng.below(9).to_string();
-    let place = rng.below(model.len() as u64 + 1);
-    let at = usize::try_from(place).unwrap();
-    let said =
-        |value: Option<String>| value.map_or("nil".to_owned(), |value| format!("\"{value}\""));
-    match rng.below(if grows { 9 } else { 14 }) {
-        0..=3 => {
-            model.push_back(value.clone());
-            assert_eq!(play.say(&format!("RPUSH l {value}")), model.len().to_string());
-        }
-        4..=6 => {
-            model.push_front(value.clone());
-            assert_eq!(play.say(&format!("LPUSH l {value}")), model.len().to_string());
-        }
-        7 if at < model.len() => {
-            model[at].clone_from(&value);
-            assert_eq!(play.say(&format!("LSET l {place} {value}")), "OK");
-        }
-        8 if at < model.len() => {
-            let pivot = model[at].clone();
-            let first = model.iter().position(|it| *it == pivot).unwrap();
-            model.insert(first + 1, value.clone());
-            let reply = play.say(&format!("LINSERT l AFTER {pivot} {value}"));
-            assert_eq!(reply, model.len().to_string());
-        }
-        9 if at < model.len() => {
-            let wanted = model[at].clone();
-            let first = model.iter().position(|it| *it == wanted).unwrap();
-            model.remove(first);
-            assert_eq!(play.say(&format!("LREM l 1 {wanted}")), "1");
-        }
-        10 | 11 => assert_eq!(play.say("LPOP l"), said(model.pop_front())),
-        _ => assert_eq!(play.say("RPOP l"), said(model.pop_back())),
-    }
-}
-
-#[test]
-fn small_and_large_lists_match_a_model() {
-    for seed in 0..4 {
-        println!("seed {seed}");
-        let (mut play, mut rng) = (TestKeyspace::default(), TestRng(seed));
-        let mut model = VecDeque::new();
-        for number in 0..900 {
-            step(&mut play, &mut model, &mut rng, number < 400);
-            if number % 50 == 0 {
-                let all: Vec<_> = model.iter().map(|value| format!("\"{value}\"")).collect();
-                assert_eq!(play.say("LRANGE l 0 -1"), format!("[{}]", all.join(" ")));
-                audit(&play.keyspace);
-            }
-        }
-        play.run("LTRIM l 3 -4");
-        let left = model.len().saturating_sub(6);
-        assert_eq!(play.say("LLEN l"), left.to_string());
-        audit(&play.keyspace);
-    }
 }

@@ -1,94 +1,74 @@
 //! Provides read access to the elements of a list, in both its small and its large representation.
 
-use std::ops::ControlFlow;
+use std::ops::{ControlFlow, Range};
 
 use quorate_engine::{EngineError, FoundValue, Reader};
 
 use super::End;
-use crate::layout::codec::Decoder;
+use super::large::{Large, Run};
+use crate::context::budget::BudgetedReader;
+use crate::context::reading::ReadContext;
 use crate::layout::record::Record;
-use crate::layout::space::{self, KeyBuf, damaged};
+use crate::store::meter::Meter;
 use crate::types::packed;
 
-/// The tag of records with elements, among all records of a collection.
-const ELEMENTS: u8 = 0;
-
-/// The metadata of a large list, which stores each element in a separate record.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct LargeMeta {
-    pub(super) object: u64,
-    pub(super) count: u64,
-    /// The position of element 0.
-    pub(super) first: u64,
-}
-
-impl LargeMeta {
-    pub(super) fn encode(&self) -> [[u8; 8]; 3] {
-        [self.object, self.count, self.first].map(u64::to_be_bytes)
-    }
-
-    pub(super) fn decode(payload: &[u8]) -> Result<Self, EngineError> {
-        let mut decoder = Decoder::new(payload);
-        let decoded = (|| {
-            let (object, count, first) = (decoder.u64()?, decoder.u64()?, decoder.u64()?);
-            decoder.is_empty().then_some(Self { object, count, first })
-        })();
-        decoded.ok_or_else(|| damaged("large list"))
-    }
-
-    /// Returns the engine key of the element at the index `place`, which may be one step outside
-    /// the list.
-    pub(super) fn key(&self, place: i128) -> KeyBuf {
-        let position = i128::from(self.first) + place;
-        let mut key = space::sub(self.object, &[ELEMENTS]);
-        key.push(&u64::try_from(position).unwrap_or_default().to_be_bytes());
-        key
-    }
-}
+/// Comparing this many elements of a chunk takes about as long as visiting one record.
+const COMPARED_PER_RECORD: u64 = 8;
 
 /// How the elements are stored.
-#[derive(Clone, Copy)]
 pub(super) enum Form<'a> {
-    Packed { bytes: &'a [u8], count: u64 },
-    Spread(LargeMeta),
+    Small { bytes: &'a [u8], count: u64 },
+    Large(Large<'a>),
+}
+
+/// What is charged for the work on the elements of chunks. A reader counts only records.
+#[derive(Clone, Copy)]
+pub(super) enum Payer<'a> {
+    Read(&'a BudgetedReader<'a>),
+    Write(&'a Meter),
+    Nobody,
+}
+
+impl Payer<'_> {
+    fn spend(self, records: u64) -> Result<(), EngineError> {
+        match self {
+            Self::Read(reader) => reader.spend_bytes(records, 0),
+            Self::Write(meter) => meter.spend(records),
+            Self::Nobody => Ok(()),
+        }
+    }
 }
 
 pub(crate) struct View<'a> {
-    reader: &'a dyn Reader,
-    form: Form<'a>,
+    pub(super) reader: &'a dyn Reader,
+    pub(super) payer: Payer<'a>,
+    pub(super) form: Form<'a>,
 }
 
 impl<'a> View<'a> {
-    /// The list with this record.
-    pub(crate) fn of(reader: &'a dyn Reader, record: &'a Record<'_>) -> Result<Self, EngineError> {
-        let bytes = record.payload();
-        let form = if record.head().is_spread {
-            Form::Spread(LargeMeta::decode(bytes)?)
-        } else {
-            Form::Packed { bytes, count: packed::count(bytes)? as u64 }
-        };
-        Ok(Self { reader, form })
+    /// The list with this record, for a read command.
+    pub(crate) fn of(on: &ReadContext<'a>, record: &'a Record<'_>) -> Result<Self, EngineError> {
+        Ok(Self { payer: Payer::Read(on.budgeted), ..Self::unlimited(on.reader, record)? })
     }
 
-    pub(super) fn new(reader: &'a dyn Reader, form: Form<'a>) -> Self {
-        Self { reader, form }
+    /// The list with this record, for a caller that limits its own work.
+    pub(super) fn unlimited(
+        reader: &'a dyn Reader,
+        record: &'a Record<'_>,
+    ) -> Result<Self, EngineError> {
+        let bytes = record.payload();
+        let form = if record.head().is_spread {
+            Form::Large(Large::decode(bytes)?)
+        } else {
+            Form::Small { bytes, count: packed::count(bytes)? as u64 }
+        };
+        Ok(Self { reader, payer: Payer::Nobody, form })
     }
 
     pub(crate) fn len(&self) -> u64 {
         match &self.form {
-            Form::Packed { count, .. } => *count,
-            Form::Spread(spread) => spread.count,
-        }
-    }
-
-    /// The element at `place`, which must exist.
-    pub(super) fn get(&self, place: u64) -> Result<Option<FoundValue<'a>>, EngineError> {
-        match &self.form {
-            Form::Packed { bytes, .. } => {
-                let nth = usize::try_from(place).unwrap_or(usize::MAX);
-                Ok(packed::elements(bytes).nth(nth).map(|element| FoundValue::Small(element.name)))
-            }
-            Form::Spread(spread) => self.reader.get(spread.key(place.into()).as_slice()),
+            Form::Small { count, .. } => *count,
+            Form::Large(large) => large.len(),
         }
     }
 
@@ -102,27 +82,17 @@ impl<'a> View<'a> {
     ) -> Result<(), EngineError> {
         let (len, mut passed) = (self.len(), 0);
         let count = count.min(len);
-        let mut compare = |element: &[u8]| {
-            let place = if end == End::Left { passed } else { len - 1 - passed };
+        let compare = |element: &FoundValue<'_>| {
+            let element: &[u8] = element;
             passed += 1;
-            if element == wanted { found(place) } else { ControlFlow::Continue(()) }
+            // Similar elements mostly differ in their last byte, so testing it saves a call.
+            if element.last() == wanted.last() && element == wanted {
+                return found(end.pick(passed - 1, len - passed));
+            }
+            ControlFlow::Continue(())
         };
-        match (&self.form, end) {
-            (_, End::Left) => self.visit(0, count, &mut |element| compare(element)),
-            (Form::Packed { bytes, .. }, End::Right) => {
-                let elements: Vec<_> = packed::elements(bytes).collect();
-                for (element, _) in elements.iter().rev().zip(0..count) {
-                    if compare(element.name).is_break() {
-                        break;
-                    }
-                }
-                Ok(())
-            }
-            (Form::Spread(spread), End::Right) => {
-                let [from, to] = [len - count, len].map(|place| spread.key(place.into()));
-                self.reader.visit_back(from.as_slice(), to.as_slice(), &mut |_, it| compare(it))
-            }
-        }
+        let indexes = end.pick(0..count, len - count..len);
+        self.visit_from((end, indexes), COMPARED_PER_RECORD, compare)
     }
 
     /// Visits `count` elements from `first` on.
@@ -132,26 +102,37 @@ impl<'a> View<'a> {
         count: u64,
         visitor: &mut dyn FnMut(&FoundValue<'_>) -> ControlFlow<()>,
     ) -> Result<(), EngineError> {
-        if count == 0 {
-            return Ok(());
-        }
+        self.visit_from((End::Left, first..first + count), 1, visitor)
+    }
+
+    /// Visits the elements at `indexes`, starting at `end`. A visit from the right must start at
+    /// the last element. In a chunk, `per_record` elements are charged as one record.
+    #[inline]
+    fn visit_from(
+        &self,
+        (end, indexes): (End, Range<u64>),
+        per_record: u64,
+        mut visitor: impl FnMut(&FoundValue<'_>) -> ControlFlow<()>,
+    ) -> Result<(), EngineError> {
         match &self.form {
-            Form::Packed { bytes, .. } => {
-                let [first, count] =
-                    [first, count].map(|it| usize::try_from(it).unwrap_or(usize::MAX));
-                for element in packed::elements(bytes).skip(first).take(count) {
-                    if visitor(&FoundValue::Small(element.name)).is_break() {
-                        break;
-                    }
-                }
+            Form::Small { bytes, .. } => {
+                let [start, after] = [indexes.start, indexes.end]
+                    .map(|it| usize::try_from(it).unwrap_or(usize::MAX));
+                let mut elements = packed::elements(bytes).take(after).skip(start);
+                let visit = |it: packed::Element<'_>| visitor(&FoundValue::Small(it.name));
+                let _ = match end {
+                    End::Left => elements.try_for_each(visit),
+                    End::Right => Vec::from_iter(elements).into_iter().rev().try_for_each(visit),
+                };
                 Ok(())
             }
-            Form::Spread(spread) => {
-                let from = spread.key(first.into());
-                let mut last = spread.key(i128::from(first) + i128::from(count) - 1);
-                last.push(&[0]);
-                self.reader.visit(from.as_slice(), last.as_slice(), &mut |_, value| visitor(value))
-            }
+            Form::Large(large) => large.visit(self.reader, end, &indexes, &mut |run| match run {
+                Run::One(element) => Ok(visitor(element)),
+                Run::Chunk(chunk) => {
+                    self.payer.spend(chunk.len() / per_record)?;
+                    Ok(chunk.elements(end).try_for_each(|it| visitor(&FoundValue::Small(it))))
+                }
+            }),
         }
     }
 }

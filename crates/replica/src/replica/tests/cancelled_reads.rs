@@ -13,7 +13,8 @@ use super::world::ReplicaFixture;
 fn a_read_that_waits_for_a_worker_thread_runs_only_if_its_client_is_still_connected() {
     let mut world = ReplicaFixture::new();
     world.pass_ms(1500);
-    world.submit([&["RPUSH", "list"][..], &vec!["x"; 40_000]].concat());
+    // Elements of this length have a record each.
+    world.submit([&["RPUSH", "list"][..], &vec![&*"x".repeat(256); 40_000]].concat());
     world.pass_ms(90);
     for (lane, read) in [
         ("reads", &["LPOS", "list", "y", "MAXLEN", "10000"][..]),

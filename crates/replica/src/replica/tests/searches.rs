@@ -14,7 +14,8 @@ fn with_indexes() -> ReplicaFixture {
         // The text ends at the NUL byte, so a search counts the work without taking that long.
         world.submit(vec!["HSET", name, "t", &"\0".repeat(bytes)]);
     }
-    world.submit([&["RPUSH", "list"][..], &vec!["x"; 40_000]].concat());
+    // Elements of this length have a record each.
+    world.submit([&["RPUSH", "list"][..], &vec![&*"x".repeat(256); 40_000]].concat());
     world.pass_ms(300);
     world
 }
