@@ -21,7 +21,7 @@ fn bytes(mut file: RdbFile) -> Vec<u8> {
 /// Imports the keys in database 0 of `file` into a new keyspace. Also returns the databases and
 /// names of all other keys.
 fn imported(file: &[u8]) -> (TestKeyspace, Vec<(u64, Vec<u8>)>) {
-    let (mut play, mut others) = (TestKeyspace::in_format(3), Vec::new());
+    let (mut play, mut others) = (TestKeyspace::in_format(7), Vec::new());
     let mut reader = Reader::new(file).unwrap();
     while let Some(item) = reader.next_item().unwrap() {
         let Item::Key(key) = item else { continue };
@@ -41,7 +41,7 @@ fn imported(file: &[u8]) -> (TestKeyspace, Vec<(u64, Vec<u8>)>) {
 
 #[test]
 fn a_file_has_the_state_at_the_start_of_the_export_for_every_type_and_size() {
-    let mut play = TestKeyspace::in_format(3);
+    let mut play = TestKeyspace::in_format(7);
     let many = |word: fn(u32) -> String| (1..=2500).map(word).collect::<Vec<_>>().join(" ");
     for (size, one, two) in [
         ("small", "a b".to_owned(), "1 a 2 b".to_owned()),

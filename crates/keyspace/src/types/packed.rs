@@ -14,11 +14,11 @@ use quorate_engine::EngineError;
 use crate::layout::copies::COPY_BYTES_MAX;
 use crate::layout::space::damaged;
 
-/// The maximum number of packed elements. A larger collection stores each element in a separate
-/// record.
+/// The maximum number of packed elements. A larger collection stores its elements in separate
+/// records.
 pub(crate) const ELEMENTS_MAX: usize = 128;
-/// The maximum size of the packed elements. A larger collection stores each element in a separate
-/// record. This is also the largest value that can be overwritten in place.
+/// The maximum size of the packed elements. A larger collection stores its elements in separate
+/// records. This is also the largest value that can be overwritten in place.
 pub(crate) const BYTES_MAX: usize = COPY_BYTES_MAX;
 
 /// The smallest length that needs a two-byte prefix. The second byte holds the higher bits.

@@ -138,7 +138,7 @@ fn housekeep_to_the_end(play: &mut TestKeyspace) {
 
 #[test]
 fn merged_shards_equal_an_unsplit_keyspace_although_their_object_ids_collide() {
-    let mut whole = TestKeyspace::in_format(5);
+    let mut whole = TestKeyspace::in_format(7);
     for line in ["CACHE.ADD 0 b:", "VKV.PUT k v", "SET b:flushed 1", "SET a:gone 1"] {
         run(&mut whole, line);
     }

@@ -11,7 +11,7 @@ use crate::testing::{TestKeyspace, audit, records, words};
 
 /// A collection of each type with `count` elements.
 fn filled(count: usize) -> TestKeyspace {
-    let mut play = TestKeyspace::default();
+    let mut play = TestKeyspace::in_format(7);
     let all = |word: fn(usize) -> String| (1..=count).map(word).collect::<Vec<_>>().join(" ");
     play.run(&format!("ZADD z {}", all(|n| format!("{} m{n}", n % 97))));
     play.run(&format!("SADD s {}", all(|n| format!("m{}", 2 * n))));

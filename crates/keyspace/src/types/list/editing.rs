@@ -275,7 +275,7 @@ impl<'k> ListEditor<'k> {
         match form {
             _ if is_empty => {}
             Form::Small(small) => {
-                on.store.write_whole(&place, old.as_ref(), head, small.bytes())?
+                on.store.write_whole(&place, old.as_ref(), head, small.bytes())?;
             }
             Form::Large(large) => {
                 let large = large.as_large();

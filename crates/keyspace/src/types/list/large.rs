@@ -117,7 +117,8 @@ impl Middle {
             ControlFlow::Break(())
         };
         if let Some((key, value)) = self.look_up(reader, end, wanted)? {
-            let _ = visit_record(key.as_slice(), &value);
+            let flow = visit_record(key.as_slice(), &value);
+            debug_assert!(flow.is_break(), "only one position is wanted");
         } else if end == End::Left {
             // The chunk with the last wanted element is stored under a later position.
             let beyond = if self.has_chunks() { chunk::ELEMENTS_MAX as u64 } else { 0 };
@@ -243,7 +244,7 @@ impl<'a> Large<'a> {
             Ok(flow)
         })?;
         if flow.is_continue() && far.len() > 0 {
-            let _ = visitor(Run::Chunk(far))?;
+            return visitor(Run::Chunk(far)).map(drop);
         }
         Ok(())
     }

@@ -119,10 +119,11 @@ impl<'a> View<'a> {
                 let [start, after] = [indexes.start, indexes.end]
                     .map(|it| usize::try_from(it).unwrap_or(usize::MAX));
                 let mut elements = packed::elements(bytes).take(after).skip(start);
-                let visit = |it: packed::Element<'_>| visitor(&FoundValue::Small(it.name));
-                let _ = match end {
-                    End::Left => elements.try_for_each(visit),
-                    End::Right => Vec::from_iter(elements).into_iter().rev().try_for_each(visit),
+                let goes_on =
+                    |it: packed::Element<'_>| visitor(&FoundValue::Small(it.name)).is_continue();
+                match end {
+                    End::Left => elements.all(goes_on),
+                    End::Right => Vec::from_iter(elements).into_iter().rev().all(goes_on),
                 };
                 Ok(())
             }
