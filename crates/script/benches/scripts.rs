@@ -40,6 +40,12 @@ redis.call('PEXPIRE', KEYS[1], ARGV[1])
 return {current, redis.call('PTTL', KEYS[1])}
 ";
 const HUNDRED: &str = "for i = 1, 100 do redis.call('HSET', KEYS[1], i, ARGV[1]) end";
+const PATTERNS: &str = "for key, value in ('key=value '):rep(100):gmatch('(%a+)=(%a+)') do end";
+const JSON: &str = "
+local items = {}
+for i = 1, 100 do items[i] = {id = i, name = 'item'} end
+return #cjson.decode(cjson.encode(items))
+";
 
 #[allow(
     clippy::disallowed_methods,
@@ -68,8 +74,10 @@ fn main() {
         ("a limiter's script, 2 calls", LIMITER),
         ("a limiter's script, 3 calls", LIMITER_WITH_THREE),
         ("100 calls", HUNDRED),
+        ("100 matches of a pattern", PATTERNS),
+        ("100 objects to JSON and back", JSON),
     ] {
-        let rounds = if script == HUNDRED { rounds / 10 } else { rounds };
+        let rounds = if name.starts_with("100") { rounds / 10 } else { rounds };
         measure(name, rounds, || machine.run(script.as_bytes(), &keys, &args, &mut Counter));
     }
     let compiled = CompiledLibraries::default();

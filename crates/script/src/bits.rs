@@ -4,7 +4,7 @@ use std::rc::Rc;
 
 use mlua::{Lua, Table, Value};
 
-use crate::failure::RaisedError;
+use crate::arguments::number;
 use crate::run::RunState;
 
 /// Creates the `bit` library table.
@@ -50,18 +50,11 @@ pub(crate) fn library(lua: &Lua, run: &Rc<RunState>) -> mlua::Result<Table> {
 /// The low 32 bits of an argument, rounded to the nearest integer, ties to even.
 fn bits(lua: &Lua, args: &[Value], position: usize, name: &str) -> mlua::Result<u32> {
     const RANGE: f64 = 4_294_967_296.0;
-    let given = args.get(position).cloned().unwrap_or(Value::Nil);
-    let Some(number) = lua.coerce_number(given.clone())? else {
-        let kind = if args.len() <= position { "no value" } else { given.type_name() };
-        return Err(RaisedError::argument(
-            lua,
-            position + 1,
-            name,
-            &format!("number expected, got {kind}"),
-        ));
-    };
-    #[allow(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "within 32 bits")]
-    Ok(number.round_ties_even().rem_euclid(RANGE) as u32)
+    #[allow(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "the low 32 bits")]
+    Ok(match args.get(position) {
+        Some(Value::Integer(number)) => *number as u32,
+        _ => number(lua, args, position, name)?.round_ties_even().rem_euclid(RANGE) as u32,
+    })
 }
 
 /// Reinterprets `bits` as signed, because LuaBitOp returns signed 32-bit results.

@@ -4,14 +4,17 @@
 use std::cell::RefCell;
 
 use bytes::{Bytes, BytesMut};
-use mlua::{BorrowedBytes, IntoLua, Lua, MultiValue, Value};
+use mlua::{IntoLua, Lua, MultiValue, Value};
 use quorate_api::limits::COMMAND_BYTES_MAX;
 use quorate_api::{Reply, command, double};
 
-use crate::convert::{LuaReply, VALUE_BYTES, error_table, truncated};
+use crate::convert::{LuaReply, error_table, truncated};
 use crate::failure::{RaisedError, cut};
 use crate::host::{Host, LogLevel};
-use crate::meter::{AbortReason, COPIED_BYTES_PER_STEP, Request, VALUE_STEPS, unlimited};
+use crate::meter::{
+    AbortReason, COPIED_BYTES_PER_STEP, Request, VALUE_BYTES, VALUE_STEPS, unlimited,
+};
+use crate::number::with_digits;
 use crate::run::RunState;
 
 /// The size of the buffer that the arguments of several calls share, which avoids one allocation
@@ -56,16 +59,11 @@ pub(crate) struct HostBridge<'a, H> {
     words: RefCell<ArgBuffers>,
 }
 
-/// The buffers for command arguments, which are reused once the host has released them.
+/// The buffers for command arguments, which are reused once the host has released them. Only a
+/// command borrows them, so they may stay borrowed while work is charged.
 struct ArgBuffers {
     buffer: BytesMut,
     args: Vec<Bytes>,
-}
-
-/// An argument that is still in the VM.
-enum LuaArg {
-    Text(BorrowedBytes),
-    Number(f64),
 }
 
 impl<'a, H: Host> HostBridge<'a, H> {
@@ -81,17 +79,18 @@ impl<'a, H: Host> HostBridge<'a, H> {
         if request.is_some() {
             values.pop_front();
         }
+        let values = &*values.make_contiguous();
         match request {
             None | Some(Request::Quietly) => {
-                unlimited(lua, || self.call(lua, &values, request.is_some()))
+                unlimited(lua, || self.call(lua, values, request.is_some()))
             }
-            Some(Request::Log) => self.log(lua, &values).map(|()| Value::Nil),
+            Some(Request::Log) => self.log(lua, values).map(|()| Value::Nil),
             Some(Request::Check) => {
-                let may = self.with_words(lua, &values, |host, words| host.may(words))?;
+                let may = self.with_words(lua, values, |host, words| host.may(words))?;
                 may.map(Value::Boolean).map_err(|why| RaisedError::Reply(why.into()).into())
             }
             Some(Request::GoOn) => {
-                self.go_on(values.front().and_then(Value::as_usize).unwrap_or(1));
+                self.go_on(values.first().and_then(Value::as_usize).unwrap_or(1));
                 Ok(Value::Nil)
             }
         }
@@ -105,7 +104,7 @@ impl<'a, H: Host> HostBridge<'a, H> {
         }
     }
 
-    fn call(&self, lua: &Lua, values: &MultiValue, quietly: bool) -> mlua::Result<Value> {
+    fn call(&self, lua: &Lua, values: &[Value], quietly: bool) -> mlua::Result<Value> {
         let (meter, resp3) = (&self.run.meter, self.run.resp3.get());
         let answered = self.with_words(lua, values, |host, words| {
             let spec = words.first().filter(|_| resp3).and_then(|name| command::lookup(name));
@@ -136,36 +135,33 @@ impl<'a, H: Host> HostBridge<'a, H> {
     fn with_words<T>(
         &self,
         lua: &Lua,
-        values: &MultiValue,
+        values: &[Value],
         work: impl FnOnce(&mut H, &[Bytes]) -> T,
     ) -> mlua::Result<Result<T, &'static str>> {
-        // Order matters: a script can pass one string thousands of times, so the size is checked
-        // before anything is copied.
-        let (words, bytes) = match words_of(values) {
-            Ok(found) => found,
+        let meter = &self.run.meter;
+        let ArgBuffers { buffer, args } = &mut *self.words.borrow_mut();
+        args.clear();
+        // Order matters: a script can pass one string thousands of times, so only as much as the
+        // shared buffer may hold is copied before the size is checked.
+        let bytes = match copy_words(values, buffer, KEPT_BYTES_MAX, args) {
+            Ok(bytes) => bytes,
             Err(refusal) => return Ok(Err(refusal)),
         };
-        let meter = &self.run.meter;
         meter.make_space(lua, bytes)?;
         let steps = COMMAND_STEPS + values.len() * VALUE_STEPS + bytes / COPIED_BYTES_PER_STEP;
         meter.charge(lua, steps)?;
-        let ArgBuffers { buffer, args } = &mut *self.words.borrow_mut();
-        let mut large = (bytes > KEPT_BYTES_MAX).then(|| BytesMut::with_capacity(bytes));
-        let buffer = large.as_mut().unwrap_or(buffer);
-        for word in words {
-            match word {
-                LuaArg::Text(text) => buffer.extend_from_slice(&text),
-                LuaArg::Number(number) => buffer.extend_from_slice(digits(number).as_bytes()),
-            }
-            args.push(buffer.split().freeze());
+        if let Some(rest @ [_, ..]) = values.get(args.len()..)
+            && let Err(refusal) = copy_words(rest, &mut BytesMut::with_capacity(bytes), bytes, args)
+        {
+            return Ok(Err(refusal));
         }
         let result = self.host.borrow_mut().as_mut().map(|host| work(host, args));
         args.clear();
         result.map(Ok).ok_or_else(|| RaisedError::Halted.into())
     }
 
-    fn log(&self, lua: &Lua, values: &MultiValue) -> mlua::Result<()> {
-        let level = match values.front() {
+    fn log(&self, lua: &Lua, values: &[Value]) -> mlua::Result<()> {
+        let level = match values.first() {
             Some(Value::Integer(1)) => LogLevel::Verbose,
             Some(Value::Integer(2)) => LogLevel::Notice,
             Some(Value::Integer(3)) => LogLevel::Warning,
@@ -181,40 +177,54 @@ impl<'a, H: Host> HostBridge<'a, H> {
     }
 }
 
-/// Returns the arguments of a command, and an upper bound for their total size.
-fn words_of(values: &MultiValue) -> Result<(Vec<LuaArg>, usize), &'static str> {
+/// Appends the first `values` to `args`, as long as their total size is within `bytes_max`. Returns
+/// an upper bound for the size of all values.
+fn copy_words(
+    values: &[Value],
+    buffer: &mut BytesMut,
+    bytes_max: usize,
+    args: &mut Vec<Bytes>,
+) -> Result<usize, &'static str> {
     if values.is_empty() {
         return Err("ERR Please specify at least one argument for this redis lib call");
     }
-    let (mut words, mut texts, mut numbers) = (Vec::with_capacity(values.len()), 0, 0);
+    let (mut texts, mut numbers) = (0, 0);
     for value in values {
-        let word = match value {
-            Value::String(text) => LuaArg::Text(text.as_bytes()),
+        let mut copy = |bytes: usize, word: &[u8]| {
+            if bytes <= bytes_max {
+                buffer.extend_from_slice(word);
+                args.push(buffer.split().freeze());
+            }
+        };
+        let number = match value {
+            Value::String(text) => {
+                let text = text.as_bytes();
+                texts += text.len();
+                copy(texts + numbers, &text);
+                continue;
+            }
             #[allow(clippy::cast_precision_loss, reason = "Lua has doubles only: it was one")]
-            Value::Integer(number) => LuaArg::Number(*number as f64),
-            Value::Number(number) => LuaArg::Number(*number),
+            Value::Integer(number) => *number as f64,
+            Value::Number(number) => *number,
             _ => return Err("ERR Lua redis lib command arguments must be strings or integers"),
         };
-        match &word {
-            LuaArg::Text(text) => texts += text.len(),
-            LuaArg::Number(_) => numbers += NUMBER_BYTES_MAX,
+        numbers += NUMBER_BYTES_MAX;
+        match integer_argument(number) {
+            Some(integer) => with_digits(integer, |digits| copy(texts + numbers, digits)),
+            None => copy(texts + numbers, double(number).as_bytes()),
         }
-        words.push(word);
     }
     if texts > COMMAND_BYTES_MAX {
         return Err("ERR string exceeds maximum allowed size (proto-max-bulk-len)");
     }
-    Ok((words, texts + numbers))
+    Ok(texts + numbers)
 }
 
-/// Formats a number as an argument: integers up to a limit in full, others with the fewest digits.
-fn digits(number: f64) -> String {
+/// Returns the integer that an argument is, if it is written in full. Other numbers are written
+/// with the fewest digits.
+fn integer_argument(number: f64) -> Option<i64> {
     const WHOLE_MAX: f64 = 4_611_686_018_427_387_904.0;
-    if number.fract() == 0.0 && number.abs() <= WHOLE_MAX {
-        truncated(number).to_string()
-    } else {
-        double(number)
-    }
+    (number.fract() == 0.0 && number.abs() <= WHOLE_MAX).then(|| truncated(number))
 }
 
 /// `redis.acl_check_cmd`.

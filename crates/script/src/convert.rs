@@ -2,28 +2,13 @@
 //! <https://redis.io/docs/latest/develop/programmability/lua-api/>.
 
 use bytes::Bytes;
-use mlua::{IntoLua, Lua, LuaString, Table, Value};
+use mlua::{Either, IntoLua, Lua, LuaString, Table, Value};
 use quorate_api::limits::{NESTING_MAX, OUTPUT_BYTES_MAX};
 use quorate_api::{Reply, ReplyError, double};
 
 use crate::failure::{RaisedError, TOO_LARGE};
 use crate::meter::{COPIED_BYTES_PER_STEP, Meter, TABLE_STEPS, VALUE_STEPS};
 use crate::run::RunState;
-
-/// The approximate size of a value in a Lua table, excluding the bytes of a string.
-pub(crate) const VALUE_BYTES: usize = 64;
-
-/// Bytes that are converted to a Lua string, which is charged to the meter.
-pub(crate) struct LuaBytes<'a, B> {
-    pub(crate) bytes: B,
-    pub(crate) meter: &'a Meter,
-}
-
-impl<B: AsRef<[u8]>> IntoLua for LuaBytes<'_, B> {
-    fn into_lua(self, lua: &Lua) -> mlua::Result<Value> {
-        self.meter.string(lua, self.bytes.as_ref()).map(Value::String)
-    }
-}
 
 /// A command reply that is converted to a Lua value.
 pub(crate) struct LuaReply<'a> {
@@ -32,10 +17,13 @@ pub(crate) struct LuaReply<'a> {
     pub(crate) meter: &'a Meter,
 }
 
-impl IntoLua for LuaReply<'_> {
+impl<'a> IntoLua for LuaReply<'a> {
     fn into_lua(self, lua: &Lua) -> mlua::Result<Value> {
         let Self { reply, resp3, meter } = self;
-        let seen = |reply| LuaReply { reply, resp3, meter };
+        let seen = |reply: &'a Reply| match reply {
+            Reply::Bulk(bytes) => Either::Left(meter.text(bytes)),
+            _ => Either::Right(LuaReply { reply, resp3, meter }),
+        };
         let text = |bytes: &[u8]| meter.string(lua, bytes).map(Value::String);
         if !matches!(reply, Reply::Bulk(_)) {
             meter.charge(lua, VALUE_STEPS)?;
@@ -57,7 +45,12 @@ impl IntoLua for LuaReply<'_> {
                 field(lua, "map", map)?
             }
             Reply::Map(pairs) => {
-                let flat = pairs.iter().flat_map(|(key, value)| [seen(key), seen(value)]);
+                // Unlike `flat_map`, a range has a known length, so the table is allocated once.
+                let flat = (0..2 * pairs.len()).map(|at| {
+                    pairs
+                        .get(at / 2)
+                        .map(|(key, value)| seen(if at % 2 == 0 { key } else { value }))
+                });
                 Value::Table(lua.create_sequence_from(flat)?)
             }
             Reply::Set(items) if resp3 => {
@@ -142,6 +135,7 @@ struct Conversion<'a> {
 
 impl Conversion<'_> {
     /// Checks the limits and charges for a part of the reply before that part is allocated.
+    #[inline]
     fn add(&mut self, bytes: usize, memory_bytes: usize) -> mlua::Result<()> {
         self.bytes += bytes;
         self.memory_bytes += memory_bytes;
@@ -190,9 +184,9 @@ impl Conversion<'_> {
         }
         let mut items = Vec::with_capacity(table.raw_len().min(1024));
         for position in 1_i64.. {
-            match table.raw_get::<Value>(position) {
-                Ok(Value::Nil) | Err(_) => break,
-                Ok(value) => items.push(self.reply(&value, nesting)?),
+            match table.raw_get::<Option<Value>>(position) {
+                Ok(None) | Err(_) => break,
+                Ok(Some(value)) => items.push(self.reply(&value, nesting)?),
             }
         }
         // A list with a hole can be much shorter than the length that Lua reports.
@@ -203,23 +197,24 @@ impl Conversion<'_> {
     /// Converts a table that has one of the special `ReplyFields`. Returns `None` for a plain list.
     fn marked(&mut self, table: &Table, nesting: usize) -> mlua::Result<Option<Reply>> {
         let [err, ok, double, big_number, verbatim, map, set] = &self.fields.0;
-        let get = |name: &LuaString| table.raw_get::<Value>(name).unwrap_or(Value::Nil);
-        if let Value::String(text) = get(err) {
+        // With `Option`, mlua recognizes a missing field without converting it.
+        let get = |name: &LuaString| table.raw_get::<Option<Value>>(name).unwrap_or_default();
+        if let Some(Value::String(text)) = get(err) {
             return Ok(Some(Reply::Error(ReplyError::from_spelled(self.line(&text)?))));
         }
-        if let Value::String(text) = get(ok) {
+        if let Some(Value::String(text)) = get(ok) {
             return Ok(Some(Reply::Simple(self.line(&text)?.into())));
         }
         match get(double) {
-            Value::Number(number) => return Ok(Some(Reply::Double(number))),
+            Some(Value::Number(number)) => return Ok(Some(Reply::Double(number))),
             #[allow(clippy::cast_precision_loss, reason = "it was a double before")]
-            Value::Integer(number) => return Ok(Some(Reply::Double(number as f64))),
+            Some(Value::Integer(number)) => return Ok(Some(Reply::Double(number as f64))),
             _ => {}
         }
-        if let Value::String(digits) = get(big_number) {
+        if let Some(Value::String(digits)) = get(big_number) {
             return Ok(Some(Reply::Verbatim(Reply::BIG_NUMBER, self.line(&digits)?.into())));
         }
-        if let Value::Table(verbatim) = get(verbatim)
+        if let Some(Value::Table(verbatim)) = get(verbatim)
             && let Ok(Value::String(format)) = verbatim.raw_get("format")
             && let Ok(Value::String(text)) = verbatim.raw_get("string")
         {
@@ -231,7 +226,7 @@ impl Conversion<'_> {
             format.iter_mut().zip(letters).for_each(|(to, from)| *to = *from);
             return Ok(Some(Reply::Verbatim(format, self.bytes(&text)?)));
         }
-        if let Value::Table(map) = get(map) {
+        if let Some(Value::Table(map)) = get(map) {
             self.run.meter.charge(self.lua, TABLE_STEPS)?;
             let mut pairs = Vec::new();
             for (key, value) in map.pairs::<Value, Value>().flatten() {
@@ -239,7 +234,7 @@ impl Conversion<'_> {
             }
             return Ok(Some(Reply::Map(pairs)));
         }
-        if let Value::Table(set) = get(set) {
+        if let Some(Value::Table(set)) = get(set) {
             self.run.meter.charge(self.lua, TABLE_STEPS)?;
             let mut items = Vec::new();
             for (item, _) in set.pairs::<Value, Value>().flatten() {

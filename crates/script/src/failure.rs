@@ -168,21 +168,3 @@ pub(crate) fn origin(lua: &Lua) -> Option<String> {
     }
     None
 }
-
-/// Converts an argument to a number, truncating any fraction.
-pub(crate) fn number(
-    lua: &Lua,
-    given: &Value,
-    position: usize,
-    function: &str,
-) -> mlua::Result<f64> {
-    match lua.coerce_number(given.clone())? {
-        Some(number) => Ok(number.trunc()),
-        None => {
-            let kind = if given.is_nil() { "no value" } else { given.type_name() };
-            let text =
-                format!("bad argument #{position} to '{function}' (number expected, got {kind})");
-            Err(RaisedError::text(lua, text))
-        }
-    }
-}

@@ -13,10 +13,10 @@ use quorate_api::{Reply, ReplyError};
 pub use self::functions::{Callee, CompiledLibraries};
 use crate::cache::Cache;
 use crate::calls::HostBridge;
-use crate::convert::{self, LuaBytes, ReplyFields, VALUE_BYTES};
+use crate::convert::{self, ReplyFields};
 use crate::failure::{self, NO_MEMORY, TOO_LARGE, TOO_MANY};
 use crate::host::{Host, StopReason};
-use crate::meter::{AbortReason, HOOK_INSTRUCTIONS, limited};
+use crate::meter::{AbortReason, HOOK_INSTRUCTIONS, VALUE_BYTES, limited};
 use crate::run::RunState;
 use crate::sandbox::{self, Sandbox};
 use crate::{bounds, sha1_hex, shebang};
@@ -159,7 +159,7 @@ impl Interpreter {
             let result = work(&mut Session { interpreter: self, host: &bridge.host, call });
             run.meter.host.replace(None);
             // Run the collector, because even a session without scripts leaves garbage.
-            run.meter.charge(&lua, 0)?;
+            run.meter.settle(&lua, 0)?;
             Ok(result)
         });
         outcome.expect("no limit is in force between scripts")
@@ -289,7 +289,7 @@ impl Vm {
     /// Returns the compiled script from the cache, or compiles and caches it.
     fn script(&mut self, body: &[u8]) -> Result<Function, RunError> {
         let (lua, meter) = (&self.lua, &self.run.meter);
-        meter.charge(lua, START_STEPS + body.len() / COMPARED_BYTES_PER_STEP)?;
+        meter.settle(lua, START_STEPS + body.len() / COMPARED_BYTES_PER_STEP)?;
         if let Some(script) = self.scripts.get(body) {
             meter.largest_bytes.set(script.largest_bytes);
             return Ok(lua.registry_value(&script.value)?);
@@ -318,7 +318,7 @@ impl Vm {
         let compile = || self.sandbox.compile.call((text, name));
         match limited(lua, meter.limit_bytes.get(), compile)? {
             (Some(chunk), _) => {
-                meter.charge(lua, 0)?;
+                meter.settle(lua, 0)?;
                 Ok(chunk)
             }
             (None, why) => {
@@ -386,7 +386,8 @@ impl Vm {
     fn strings(&self, items: impl IntoIterator<Item: AsRef<[u8]>>) -> mlua::Result<Table> {
         let (items, meter) = (items.into_iter(), &self.run.meter);
         meter.make_space(&self.lua, items.size_hint().0 * VALUE_BYTES)?;
-        self.lua.create_sequence_from(items.map(|bytes| LuaBytes { bytes, meter }))
+        let items: Vec<_> = items.collect();
+        self.lua.create_sequence_from(items.iter().map(|bytes| meter.text(bytes.as_ref())))
     }
 }
 

@@ -12,7 +12,8 @@ use std::rc::Rc;
 use mlua::{Function, LightUserData, Lua, Table, Value, Variadic};
 
 use self::settings::{InvalidNumbers, Settings};
-use crate::failure::{RaisedError, cut, number};
+use crate::arguments::{text, whole};
+use crate::failure::{RaisedError, cut};
 use crate::run::RunState;
 
 /// The state that the library's functions share.
@@ -43,14 +44,10 @@ pub(crate) fn library(lua: &Lua, cjson: &Cjson) -> mlua::Result<Table> {
         one(cjson.run.meter.string(lua, &encode::encode(lua, cjson, value)?).map(Value::String))
     })?;
     add("decode", |lua, cjson, args| {
-        let [text] = args else {
+        if args.len() != 1 {
             return Err(RaisedError::argument(lua, 1, "decode", "expected 1 argument"));
-        };
-        let Some(text) = lua.coerce_string(text.clone())? else {
-            let why = format!("string expected, got {}", text.type_name());
-            return Err(RaisedError::argument(lua, 1, "decode", &why));
-        };
-        one(decode::decode(lua, cjson, &text.as_bytes()))
+        }
+        one(decode::decode(lua, cjson, &text(lua, args, 0, "decode")?))
     })?;
     settings(&add)?;
     add("new", |lua, cjson, _| {
@@ -156,7 +153,7 @@ fn integer(
     (low, high): (i32, i32),
 ) -> mlua::Result<Option<u32>> {
     let Some(given) = given.filter(|value| !value.is_nil()) else { return Ok(None) };
-    let number = number(lua, given, position, name)?;
+    let number = whole(lua, given, position, name)?;
     if !(f64::from(low)..=f64::from(high)).contains(&number) {
         return Err(RaisedError::argument(
             lua,

@@ -11,6 +11,7 @@
 //! compilation and garbage collection. The same memory limit applies to the VM and to the data
 //! built outside it: command arguments, encoded strings and the reply.
 
+mod arguments;
 mod bits;
 mod bounds;
 mod bytecode;

@@ -2,15 +2,18 @@
 //! whether the script may continue.
 //!
 //! Lua's hook counts only instructions, but a single instruction can copy megabytes. Automatic
-//! garbage collection is therefore disabled, and [`Meter::charge`] runs the collector instead.
-//! Memory usage can then only grow between two charges, and the growth equals the amount that the
-//! script has allocated.
+//! garbage collection is therefore disabled, and [`Meter::settle`] runs the collector instead.
+//! Memory usage can then only grow between two of its calls, and the growth equals the amount that
+//! the script has allocated.
+//!
+//! Reading the VM's memory usage costs as much as converting a value. Small charges and small
+//! allocations are therefore only added up, until their sum is worth a look at the VM.
 //!
 //! The unit of work is a *step*, which corresponds to about one nanosecond in an optimized build.
 
 use std::cell::{Cell, RefCell};
 
-use mlua::{Function, LightUserData, Lua, LuaString};
+use mlua::{Either, Function, IntoLua, LightUserData, Lua, LuaString, Value};
 
 use crate::failure::RaisedError;
 use crate::host::StopReason;
@@ -39,6 +42,17 @@ pub(crate) const VALUE_STEPS: usize = 80;
 pub(crate) const TABLE_STEPS: usize = 3000;
 /// Bytes that are copied or allocated in one step.
 pub(crate) const COPIED_BYTES_PER_STEP: usize = 2;
+
+/// The most work that is added up before it is settled.
+const UNSETTLED_STEPS_MAX: usize = 2048;
+/// The most memory that is allocated without a check, and thus by which a script can exceed its
+/// limit.
+const UNCHECKED_BYTES_MAX: usize = 4096;
+/// The approximate size of a value in a Lua table, excluding the bytes of a string.
+pub(crate) const VALUE_BYTES: usize = 64;
+/// The most memory for one byte of parsed input: a new table, and its slot in a parent table that
+/// has just doubled.
+const PARSED_BYTES_PER_BYTE: usize = 256;
 
 /// The number of allocated bytes per garbage collector step, as in Lua.
 const COLLECTOR_BYTES: usize = 1024;
@@ -74,6 +88,22 @@ pub(crate) enum AbortReason {
     OutOfSteps,
 }
 
+/// Bytes that become a Lua string. mlua stores a `str` in a table without creating a handle for it,
+/// which halves the cost of a short string.
+pub(crate) type LuaText<'a> = Either<&'a str, LuaBytes<'a>>;
+
+/// Bytes that are charged to the meter when they are converted to a Lua string.
+pub(crate) struct LuaBytes<'a> {
+    bytes: &'a [u8],
+    meter: &'a Meter,
+}
+
+impl IntoLua for LuaBytes<'_> {
+    fn into_lua(self, lua: &Lua) -> mlua::Result<Value> {
+        self.meter.string(lua, self.bytes).map(Value::String)
+    }
+}
+
 #[derive(Default)]
 pub(crate) struct Meter {
     /// The Lua function that forwards requests to the host.
@@ -83,11 +113,15 @@ pub(crate) struct Meter {
     /// The work done since the host was last asked to continue. It carries over to the next script,
     /// so that many short scripts count like one long script.
     steps: Cell<usize>,
+    /// The work that is not yet included in `steps`.
+    unsettled_steps: Cell<usize>,
+    /// The memory that was requested since the limit was last checked.
+    unchecked_bytes: Cell<usize>,
     /// The remaining work until the script is ended, if there is such a limit.
     pub(crate) steps_left: Cell<Option<usize>>,
     /// The number of consecutive failed attempts to ask the host.
     unasked: Cell<u32>,
-    /// The VM's memory at the last charge.
+    /// The VM's memory when the work was last settled.
     used_bytes: Cell<usize>,
     /// The VM's memory when the script began. `peak_bytes` is its highest value since.
     first_bytes: Cell<usize>,
@@ -108,6 +142,7 @@ impl Meter {
     pub(crate) fn begin(&self, lua: &Lua, text_bytes: usize) {
         self.end.replace(None);
         self.unasked.set(0);
+        self.unchecked_bytes.set(0);
         self.largest_bytes.set(text_bytes);
         self.first_bytes.set(lua.used_memory());
         self.peak_bytes.set(0);
@@ -141,6 +176,7 @@ impl Meter {
         RaisedError::Halted.into()
     }
 
+    #[inline]
     pub(crate) fn unless_ended(&self) -> mlua::Result<()> {
         if self.end.borrow().is_some() { Err(RaisedError::Halted.into()) } else { Ok(()) }
     }
@@ -149,13 +185,25 @@ impl Meter {
     pub(crate) fn charge_instructions(&self, lua: &Lua) -> mlua::Result<()> {
         let count = HOOK_INSTRUCTIONS as usize;
         let largest = count * (self.largest_bytes.get() / LARGEST_BYTES_PER_STEP);
-        self.charge(lua, count * INSTRUCTION_STEPS + largest.min(LARGEST_STEPS_MAX))
+        self.settle(lua, count * INSTRUCTION_STEPS + largest.min(LARGEST_STEPS_MAX))
     }
 
-    /// Charges `steps` and what was allocated since the last charge. Call it before the work, so
-    /// that the host can prevent it.
+    /// Charges `steps`. Call it before the work, so that the host can prevent it.
+    #[inline]
     pub(crate) fn charge(&self, lua: &Lua, steps: usize) -> mlua::Result<()> {
+        let unsettled = self.unsettled_steps.get().saturating_add(steps);
+        if unsettled > UNSETTLED_STEPS_MAX {
+            return self.settle(lua, steps);
+        }
+        self.unsettled_steps.set(unsettled);
+        Ok(())
+    }
+
+    /// Charges `steps`, the unsettled work and what was allocated since the last call. Fails if the
+    /// script has ended.
+    pub(crate) fn settle(&self, lua: &Lua, steps: usize) -> mlua::Result<()> {
         self.unless_ended()?;
+        let steps = steps.saturating_add(self.unsettled_steps.take());
         let used = lua.used_memory();
         let grown = used.saturating_sub(self.used_bytes.replace(used));
         self.work(lua, steps.saturating_add(grown / COPIED_BYTES_PER_STEP))?;
@@ -169,7 +217,18 @@ impl Meter {
     }
 
     /// Fails unless the script's memory limit allows `bytes` more, inside or outside the VM.
+    #[inline]
     pub(crate) fn make_space(&self, lua: &Lua, bytes: usize) -> mlua::Result<()> {
+        let unchecked = self.unchecked_bytes.get().saturating_add(bytes);
+        if unchecked > UNCHECKED_BYTES_MAX {
+            return self.check_space(lua, bytes);
+        }
+        self.unchecked_bytes.set(unchecked);
+        Ok(())
+    }
+
+    fn check_space(&self, lua: &Lua, bytes: usize) -> mlua::Result<()> {
+        self.unchecked_bytes.set(0);
         let limit = self.limit_bytes.get();
         let fits = || lua.used_memory().saturating_add(bytes) <= limit;
         if fits() {
@@ -183,26 +242,61 @@ impl Meter {
 
     /// Copies `bytes` into the VM.
     pub(crate) fn string(&self, lua: &Lua, bytes: &[u8]) -> mlua::Result<LuaString> {
-        self.make_space(lua, bytes.len())?;
-        self.charge(lua, VALUE_STEPS + bytes.len() / COPIED_BYTES_PER_STEP)?;
+        self.make_space(lua, VALUE_BYTES + bytes.len())?;
+        self.charge(lua, copy_steps(bytes.len()))?;
         // Lua allocates nothing for a string that it has already.
         self.largest_bytes.set(self.largest_bytes.get().max(bytes.len()));
-        lua.create_string(bytes)
+        unlimited(lua, || lua.create_string(bytes))
+    }
+
+    /// Like [`Meter::string`], for a string that is stored in a table.
+    #[inline]
+    pub(crate) fn text<'a>(&'a self, bytes: &'a [u8]) -> LuaText<'a> {
+        let unsettled = self.unsettled_steps.get() + copy_steps(bytes.len());
+        let unchecked = self.unchecked_bytes.get() + VALUE_BYTES + bytes.len();
+        if unsettled <= UNSETTLED_STEPS_MAX
+            && unchecked <= UNCHECKED_BYTES_MAX
+            && let Ok(text) = str::from_utf8(bytes)
+        {
+            self.unsettled_steps.set(unsettled);
+            self.unchecked_bytes.set(unchecked);
+            self.largest_bytes.set(self.largest_bytes.get().max(bytes.len()));
+            return Either::Left(text);
+        }
+        Either::Right(LuaBytes { bytes, meter: self })
+    }
+
+    /// Runs `parse`, which builds tables from an input of `bytes`. If the result fits even in the
+    /// worst case, its allocations need no checks.
+    pub(crate) fn parsing<T>(
+        &self,
+        lua: &Lua,
+        bytes: usize,
+        parse: impl FnOnce() -> mlua::Result<T>,
+    ) -> mlua::Result<T> {
+        let most = lua.used_memory().saturating_add(bytes.saturating_mul(PARSED_BYTES_PER_BYTE));
+        if most <= self.limit_bytes.get() { unlimited(lua, parse) } else { parse() }
     }
 
     /// Prepares `out`, which will become a string of the script, for `bytes` more.
+    #[inline]
     pub(crate) fn reserve(&self, lua: &Lua, out: &mut Vec<u8>, bytes: usize) -> mlua::Result<()> {
-        let needed = out.len().saturating_add(bytes);
-        if needed > out.capacity() {
-            // The buffer and its copy in the VM exist at the same time.
-            self.make_space(lua, needed.saturating_mul(2))?;
-            let most = self.limit_bytes.get().saturating_sub(lua.used_memory()) / 2;
-            out.reserve_exact((2 * out.capacity()).max(128).min(most).max(needed) - out.len());
+        if bytes > out.capacity() - out.len() {
+            self.grow(lua, out, out.len().saturating_add(bytes))?;
         }
-        self.charge(lua, VALUE_STEPS + bytes / COPIED_BYTES_PER_STEP)
+        self.charge(lua, copy_steps(bytes))
+    }
+
+    fn grow(&self, lua: &Lua, out: &mut Vec<u8>, needed: usize) -> mlua::Result<()> {
+        // The buffer and its copy in the VM exist at the same time.
+        self.make_space(lua, needed.saturating_mul(2))?;
+        let most = self.limit_bytes.get().saturating_sub(lua.used_memory()) / 2;
+        out.reserve_exact((2 * out.capacity()).max(128).min(most).max(needed) - out.len());
+        Ok(())
     }
 
     /// Appends to `out`, which will become a string of the script.
+    #[inline]
     pub(crate) fn append(&self, lua: &Lua, out: &mut Vec<u8>, bytes: &[u8]) -> mlua::Result<()> {
         self.reserve(lua, out, bytes.len())?;
         out.extend_from_slice(bytes);
@@ -212,7 +306,7 @@ impl Meter {
     /// Collects all garbage. A cycle in progress misses the newest garbage, so a second cycle
     /// follows it.
     pub(crate) fn collect(&self, lua: &Lua) -> mlua::Result<()> {
-        self.charge(lua, 0)?;
+        self.settle(lua, 0)?;
         for _ in 0..=usize::from(self.owed_bytes.get().is_some()) {
             self.owed_bytes.set(Some(0));
             while self.collector_step(lua)? {}
@@ -256,12 +350,19 @@ impl Meter {
 
     /// Adds `steps` of work, and asks the host for permission to continue once per
     /// [`QUESTION_STEPS`].
+    #[inline]
     fn work(&self, lua: &Lua, steps: usize) -> mlua::Result<()> {
         let steps = self.steps.get().saturating_add(steps);
         if steps < QUESTION_STEPS {
             self.steps.set(steps);
             return Ok(());
         }
+        self.ask(lua, steps)
+    }
+
+    /// Asks the host for permission to continue after `steps` of work.
+    #[cold]
+    fn ask(&self, lua: &Lua, steps: usize) -> mlua::Result<()> {
         if let Some(left) = self.steps_left.get() {
             self.steps_left.set(Some(left.saturating_sub(steps)));
             if left < steps {
@@ -284,6 +385,12 @@ impl Meter {
         }
         self.unless_ended()
     }
+}
+
+/// Returns the cost of passing a string of `bytes` between Lua and Rust.
+#[inline]
+fn copy_steps(bytes: usize) -> usize {
+    VALUE_STEPS + bytes / COPIED_BYTES_PER_STEP
 }
 
 /// Runs `work` without the VM's memory limit. This is faster, because mlua then needs no protection

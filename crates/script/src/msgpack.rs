@@ -2,26 +2,27 @@
 
 use std::rc::Rc;
 
-use mlua::{Lua, LuaString, Table, Value, Variadic};
+use mlua::{Either, Lua, LuaString, Table, Value, Variadic};
 use quorate_api::limits::ENTRY_BYTES_MAX;
 
+use crate::arguments::{text, whole};
 use crate::convert::truncated;
-use crate::failure::{RaisedError, number};
-use crate::meter::{Meter, TABLE_STEPS, VALUE_STEPS, unlimited};
+use crate::failure::RaisedError;
+use crate::meter::{LuaText, Meter, TABLE_STEPS, VALUE_STEPS};
 use crate::pack::RESULTS_MAX;
 use crate::run::RunState;
 
 /// The size of the longest encoded number, which also exceeds the longest header.
 const HEAD_BYTES_MAX: usize = 9;
+/// Bytes that are moved within the output in one step.
+const MOVED_BYTES_PER_STEP: usize = 8;
+/// The tag and the longest length of a short list or map, and the tags of longer ones.
+const LIST_TAGS: ((u8, usize), [Option<u8>; 3]) = ((0x90, 15), [None, Some(0xDC), Some(0xDD)]);
+const MAP_TAGS: ((u8, usize), [Option<u8>; 3]) = ((0x80, 15), [None, Some(0xDE), Some(0xDF)]);
 /// The deepest nesting that is packed. Deeper tables become nil, so that cycles end.
 const PACK_DEPTH_MAX: usize = 16;
 /// The deepest nesting that is unpacked. Each level uses the thread's stack.
 const UNPACK_DEPTH_MAX: usize = 200;
-/// Input up to this size is unpacked without the VM's memory limit, if its worst case fits.
-const SHORT_BYTES: usize = 16 * 1024;
-/// The worst case for one byte of input: a new table, and its slot in a parent table that has just
-/// doubled.
-const UNPACKED_BYTES_PER_BYTE: usize = 256;
 
 /// Creates the `cmsgpack` library table.
 pub(crate) fn library(lua: &Lua, run: &Rc<RunState>) -> mlua::Result<Table> {
@@ -36,7 +37,7 @@ pub(crate) fn library(lua: &Lua, run: &Rc<RunState>) -> mlua::Result<Table> {
     };
     library.set("unpack_one", run.function(lua, one)?)?;
     let some = |lua: &Lua, run: &RunState, args: &[Value]| {
-        let limit = number(lua, args.get(1).unwrap_or(&Value::Nil), 2, "unpack_limit")?;
+        let limit = whole(lua, args.get(1).unwrap_or(&Value::Nil), 2, "unpack_limit")?;
         let from = optional(lua, args, 2, "unpack_limit")?;
         unpack((lua, run), args, "unpack_limit", Some(limit), from)
     };
@@ -51,7 +52,7 @@ pub(crate) fn library(lua: &Lua, run: &Rc<RunState>) -> mlua::Result<Table> {
 fn optional(lua: &Lua, args: &[Value], position: usize, function: &str) -> mlua::Result<f64> {
     match args.get(position) {
         None | Some(Value::Nil) => Ok(0.0),
-        Some(given) => number(lua, given, position + 1, function),
+        Some(given) => whole(lua, given, position + 1, function),
     }
 }
 
@@ -154,28 +155,50 @@ fn put_table(
 ) -> mlua::Result<()> {
     let (lua, run) = at;
     run.meter.charge(lua, TABLE_STEPS)?;
-    let (mut count, mut last, mut is_list) = (0, 0, true);
-    for pair in table.pairs::<Value, Value>() {
+    let Some(length) = list_length(at, table)? else { return put_map(at, out, table, depth) };
+    put_length(out, length, LIST_TAGS.0, LIST_TAGS.1);
+    (1..=length).try_for_each(|position| put(at, out, &table.raw_get(position)?, depth + 1))
+}
+
+/// Returns the length of a table whose keys are the numbers from 1 up. An empty table has none.
+fn list_length((lua, run): (&Lua, &RunState), table: &Table) -> mlua::Result<Option<usize>> {
+    let length = table.raw_len();
+    if length == 0 {
+        return Ok(None);
+    }
+    let (mut count, mut is_list) = (0, true);
+    // A value that is read as `bool` needs no handle.
+    table.for_each(|key: Value, _: bool| {
+        count += 1;
+        is_list &= key.as_usize().is_some_and(|key| (1..=length).contains(&key));
+        run.meter.charge(lua, VALUE_STEPS)
+    })?;
+    Ok((is_list && count == length).then_some(length))
+}
+
+/// Writes a table as a map, or as a list if it is empty. The header is inserted afterwards, when
+/// the number of pairs is known.
+fn put_map(
+    at: (&Lua, &RunState),
+    out: &mut Vec<u8>,
+    table: &Table,
+    depth: usize,
+) -> mlua::Result<()> {
+    let (lua, run) = at;
+    let (start, mut count) = (out.len(), 0);
+    table.for_each(|key: Value, value: Value| {
         run.meter.charge(lua, VALUE_STEPS)?;
         count += 1;
-        match pair? {
-            (Value::Integer(key), _) if key > 0 => last = last.max(key),
-            _ => is_list = false,
-        }
-    }
-    if is_list && i64::try_from(count).is_ok_and(|count| count == last) {
-        put_length(out, count, (0x90, 15), [None, Some(0xDC), Some(0xDD)]);
-        for position in 1..=last {
-            put(at, out, &table.raw_get(position)?, depth + 1)?;
-        }
-        return Ok(());
-    }
-    put_length(out, count, (0x80, 15), [None, Some(0xDE), Some(0xDF)]);
-    for pair in table.pairs::<Value, Value>() {
-        let (key, value) = pair?;
         put(at, out, &key, depth + 1)?;
-        put(at, out, &value, depth + 1)?;
-    }
+        put(at, out, &value, depth + 1)
+    })?;
+    let end = out.len();
+    run.meter.reserve(lua, out, HEAD_BYTES_MAX)?;
+    run.meter.charge(lua, (end - start) / MOVED_BYTES_PER_STEP)?;
+    let (small, tags) = if count == 0 { LIST_TAGS } else { MAP_TAGS };
+    put_length(out, count, small, tags);
+    let header = out.len() - end;
+    out.get_mut(start..).unwrap_or_default().rotate_right(header);
     Ok(())
 }
 
@@ -188,17 +211,7 @@ fn unpack(
     limit: Option<f64>,
     from: f64,
 ) -> mlua::Result<Variadic<Value>> {
-    let given = args.first().cloned().unwrap_or(Value::Nil);
-    let Some(text) = lua.coerce_string(given.clone())? else {
-        let kind = if args.is_empty() { "no value" } else { given.type_name() };
-        return Err(RaisedError::argument(
-            lua,
-            1,
-            function,
-            &format!("string expected, got {kind}"),
-        ));
-    };
-    let text = text.as_bytes();
+    let text = text(lua, args, 0, function)?;
     let all = limit.is_none_or(|limit| limit == 0.0 && from == 0.0);
     let limit = if all { i64::MAX } else { truncated(limit.unwrap_or_default()) };
     let length = text.len();
@@ -255,19 +268,14 @@ impl<'a> Reader<'a> {
         Ok(self.take(bytes)?.iter().fold(0, |length, byte| length << 8 | usize::from(*byte)))
     }
 
-    /// Unpacks the next top-level value. If a short input fits even in the worst case, its
-    /// allocations need no checks.
+    /// Unpacks the next top-level value.
     fn outermost(&mut self) -> mlua::Result<Value> {
-        let (lua, bytes) = (self.lua, self.rest.len());
-        let most = lua.used_memory() + bytes * UNPACKED_BYTES_PER_BYTE;
-        if bytes <= SHORT_BYTES && most <= self.meter.limit_bytes.get() {
-            return unlimited(lua, || self.value(0));
-        }
-        self.value(0)
+        let (lua, meter) = (self.lua, self.meter);
+        meter.parsing(lua, self.rest.len(), || lua.pack(self.value(0)?))
     }
 
     #[allow(clippy::cast_precision_loss, reason = "Lua has doubles only")]
-    fn value(&mut self, depth: usize) -> mlua::Result<Value> {
+    fn value(&mut self, depth: usize) -> mlua::Result<Either<LuaText<'a>, Value>> {
         if depth > UNPACK_DEPTH_MAX {
             return Err(RaisedError::text(
                 self.lua,
@@ -276,11 +284,11 @@ impl<'a> Reader<'a> {
         }
         self.meter.charge(self.lua, 2 * VALUE_STEPS)?;
         let [tag] = self.array()?;
-        Ok(match tag {
+        Ok(Either::Right(match tag {
             0..=0x7F => Value::Integer(i64::from(tag)),
             0x80..=0x8F => self.map(usize::from(tag & 15), depth)?,
             0x90..=0x9F => self.list(usize::from(tag & 15), depth)?,
-            0xA0..=0xBF => self.text(usize::from(tag & 31))?,
+            0xA0..=0xBF => return self.text(usize::from(tag & 31)).map(Either::Left),
             0xC0 => Value::Nil,
             0xC2 => Value::Boolean(false),
             0xC3 => Value::Boolean(true),
@@ -296,7 +304,7 @@ impl<'a> Reader<'a> {
             0xD3 => Value::Integer(i64::from_be_bytes(self.array()?)),
             0xD9..=0xDB => {
                 let length = self.length(1 << (tag - 0xD9))?;
-                self.text(length)?
+                return self.text(length).map(Either::Left);
             }
             0xDC | 0xDD => {
                 let length = self.length(2 << (tag - 0xDC))?;
@@ -310,21 +318,11 @@ impl<'a> Reader<'a> {
             0xC1 | 0xC4..=0xC9 | 0xD4..=0xD8 => {
                 return Err(RaisedError::text(self.lua, "Bad data format in input."));
             }
-        })
+        }))
     }
 
-    fn text(&mut self, length: usize) -> mlua::Result<Value> {
-        self.meter.string(self.lua, self.take(length)?).map(Value::String)
-    }
-
-    /// Consumes the next value if it is a short string, as most keys are. mlua inserts a `str` into
-    /// a table without creating a handle for it.
-    fn short_text(&mut self) -> Option<&'a str> {
-        let (tag @ 0xA0..=0xBF, rest) = self.rest.split_first()? else { return None };
-        let (text, rest) = rest.split_at_checked(usize::from(tag & 31))?;
-        let text = str::from_utf8(text).ok()?;
-        self.rest = rest;
-        Some(text)
+    fn text(&mut self, length: usize) -> mlua::Result<LuaText<'a>> {
+        Ok(self.meter.text(self.take(length)?))
     }
 
     fn list(&mut self, length: usize, depth: usize) -> mlua::Result<Value> {
@@ -338,12 +336,7 @@ impl<'a> Reader<'a> {
     fn map(&mut self, length: usize, depth: usize) -> mlua::Result<Value> {
         let map = self.lua.create_table()?;
         for _ in 0..length {
-            if let Some(key) = self.short_text() {
-                self.meter.charge(self.lua, 3 * VALUE_STEPS)?;
-                map.raw_set(key, self.value(depth + 1)?)?;
-            } else {
-                map.raw_set(self.value(depth + 1)?, self.value(depth + 1)?)?;
-            }
+            map.raw_set(self.value(depth + 1)?, self.value(depth + 1)?)?;
         }
         Ok(Value::Table(map))
     }

@@ -1,28 +1,46 @@
 //! Parses and formats floating-point numbers like C's `strtod` and the `%g` format of `printf`.
 
+use std::fmt::NumBuffer;
+
+/// The precision with which Lua converts a number to a string.
+pub(crate) const LUA_PRECISION: usize = 14;
+
+/// Calls `take` with the decimal digits of `number`.
+#[inline]
+pub(crate) fn with_digits<T>(number: i64, take: impl FnOnce(&[u8]) -> T) -> T {
+    take(number.format_into(&mut NumBuffer::new()).as_bytes())
+}
+
+/// Returns whether `%.14g` prints all digits of `number`.
+pub(crate) fn is_printed_in_full(number: i64) -> bool {
+    number.unsigned_abs() < 100_000_000_000_000
+}
+
 /// `number` as `%.{precision}g` prints it.
 pub(crate) fn general(number: f64, precision: usize) -> String {
+    let sign = if number.is_sign_negative() { "-" } else { "" };
     if !number.is_finite() {
-        let text = if number.is_nan() { "nan" } else { "inf" };
-        return if number.is_sign_negative() { format!("-{text}") } else { text.to_owned() };
+        return [sign, if number.is_nan() { "nan" } else { "inf" }].concat();
     }
     let precision = precision.max(1);
-    let scientific = format!("{number:.*e}", precision - 1);
+    let scientific = format!("{:.*e}", precision - 1, number.abs());
     let Some((mantissa, exponent)) = scientific.split_once('e') else { return scientific };
-    let exponent: i32 = exponent.parse().unwrap_or_default();
-    let trimmed = |text: &str| {
-        if text.contains('.') {
-            text.trim_end_matches('0').trim_end_matches('.').to_owned()
-        } else {
-            text.to_owned()
+    let exponent: isize = exponent.parse().unwrap_or_default();
+    let (first, rest) = mantissa.split_once('.').unwrap_or((mantissa, ""));
+    let point = |fraction: &str| if fraction.is_empty() { "" } else { "." };
+    match exponent.unsigned_abs() {
+        zeros @ ..=4 if exponent < 0 => {
+            let front = "0.000".get(..=zeros).unwrap_or_default();
+            [sign, front, first, rest.trim_end_matches('0')].concat()
         }
-    };
-    // As many decimals as the precision allows.
-    match usize::try_from(i64::try_from(precision).unwrap_or(i64::MAX) - 1 - i64::from(exponent)) {
-        Ok(behind) if exponent >= -4 => trimmed(&format!("{number:.behind$}")),
+        more if exponent >= 0 && more < precision => {
+            let (whole, fraction) = rest.split_at_checked(more).unwrap_or_default();
+            let fraction = fraction.trim_end_matches('0');
+            [sign, first, whole, point(fraction), fraction].concat()
+        }
         _ => {
-            let sign = if exponent < 0 { '-' } else { '+' };
-            format!("{}e{sign}{:02}", trimmed(mantissa), exponent.unsigned_abs())
+            let fraction = rest.trim_end_matches('0');
+            format!("{sign}{first}{}{fraction}e{exponent:+03}", point(fraction))
         }
     }
 }
@@ -35,14 +53,12 @@ pub(crate) fn leading(text: &[u8]) -> Option<(f64, usize)> {
     let begins = |word: &str| {
         rest.get(..word.len()).is_some_and(|it| it.eq_ignore_ascii_case(word.as_bytes()))
     };
-    let (number, length) = if begins("infinity") {
-        (f64::INFINITY, 8)
-    } else if begins("inf") {
-        (f64::INFINITY, 3)
-    } else if begins("nan") {
-        (f64::NAN, 3)
-    } else {
-        hexadecimal(rest).or_else(|| decimal(rest))?
+    let (number, length) = match rest.first()? {
+        b'0'..=b'9' | b'.' => hexadecimal(rest).or_else(|| decimal(rest))?,
+        _ if begins("infinity") => (f64::INFINITY, 8),
+        _ if begins("inf") => (f64::INFINITY, 3),
+        _ if begins("nan") => (f64::NAN, 3),
+        _ => return None,
     };
     Some((if negative { -number } else { number }, signed + length))
 }
@@ -119,6 +135,12 @@ mod tests {
             (1e-4, 14, "0.0001"),
             (99.96, 3, "100"),
             (1234.5, 3, "1.23e+03"),
+            (-0.001_25, 14, "-0.00125"),
+            (-1200.5, 14, "-1200.5"),
+            (1200.0, 4, "1200"),
+            (9.6, 1, "1e+01"),
+            (0.000_099_999, 3, "0.0001"),
+            (-2.5e-7, 14, "-2.5e-07"),
             (1e300, 14, "1e+300"),
             (f64::INFINITY, 14, "inf"),
         ] {

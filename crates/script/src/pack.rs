@@ -6,6 +6,7 @@ use std::rc::Rc;
 use mlua::{Lua, LuaString, Table, Value, Variadic};
 use quorate_api::limits::VALUE_BYTES_MAX;
 
+use crate::arguments::{number, text};
 use crate::failure::RaisedError;
 use crate::meter::{Meter, VALUE_STEPS};
 use crate::run::RunState;
@@ -126,36 +127,30 @@ impl<'a> Format<'a> {
         Ok(())
     }
 
-    /// Converts between little endian and the byte order of the format.
-    fn ordered(&self, mut bytes: Vec<u8>) -> Vec<u8> {
+    /// Appends a little endian number, cut or padded with zeros to `size` bytes.
+    fn put(&self, out: &mut Vec<u8>, number: &[u8], size: usize) {
+        let start = out.len();
+        out.extend_from_slice(number.get(..size).unwrap_or(number));
+        out.resize(start + size, 0);
         if self.big_endian {
-            bytes.reverse();
+            out.get_mut(start..).unwrap_or_default().reverse();
         }
-        bytes
     }
-}
 
-fn text(lua: &Lua, args: &[Value], position: usize, function: &str) -> mlua::Result<LuaString> {
-    let given = args.get(position).cloned().unwrap_or(Value::Nil);
-    if let Some(text) = lua.coerce_string(given.clone())? {
-        return Ok(text);
+    /// Reads an unsigned integer. Only the low 8 bytes count.
+    fn bits(&self, bytes: &[u8]) -> u64 {
+        let shift_in = |number: u64, byte: &u8| number << 8 | u64::from(*byte);
+        if self.big_endian {
+            bytes.iter().fold(0, shift_in)
+        } else {
+            bytes.iter().rfold(0, shift_in)
+        }
     }
-    let kind = if args.len() <= position { "no value" } else { given.type_name() };
-    Err(RaisedError::argument(lua, position + 1, function, &format!("string expected, got {kind}")))
-}
-
-fn number(lua: &Lua, args: &[Value], position: usize, function: &str) -> mlua::Result<f64> {
-    let given = args.get(position).cloned().unwrap_or(Value::Nil);
-    if let Some(number) = lua.coerce_number(given.clone())? {
-        return Ok(number);
-    }
-    let kind = if args.len() <= position { "no value" } else { given.type_name() };
-    Err(RaisedError::argument(lua, position + 1, function, &format!("number expected, got {kind}")))
 }
 
 fn pack(lua: &Lua, run: &RunState, args: &[Value]) -> mlua::Result<LuaString> {
     const NAME: &str = "pack";
-    let template = text(lua, args, 0, NAME)?.as_bytes();
+    let template = text(lua, args, 0, NAME)?;
     let mut format = Format::new(lua, run, NAME, &template);
     let mut out = Vec::new();
     let mut position = 1;
@@ -171,22 +166,19 @@ fn pack(lua: &Lua, run: &RunState, args: &[Value]) -> mlua::Result<LuaString> {
                 continue;
             }
             Item::Integer { .. } => {
-                let mut bytes = integer(number(lua, args, position, NAME)?).to_le_bytes().to_vec();
-                bytes.resize(size, 0);
-                out.extend(format.ordered(bytes));
+                let number = integer(number(lua, args, position, NAME)?);
+                format.put(&mut out, &number.to_le_bytes(), size);
             }
             #[allow(clippy::cast_possible_truncation, reason = "that is what the format asks for")]
             Item::Float => {
                 let number = number(lua, args, position, NAME)? as f32;
-                out.extend(format.ordered(number.to_le_bytes().to_vec()));
+                format.put(&mut out, &number.to_le_bytes(), size);
             }
             Item::Double => {
-                out.extend(
-                    format.ordered(number(lua, args, position, NAME)?.to_le_bytes().to_vec()),
-                );
+                format.put(&mut out, &number(lua, args, position, NAME)?.to_le_bytes(), size);
             }
             Item::Text | Item::Line => {
-                let text = text(lua, args, position, NAME)?.as_bytes();
+                let text = text(lua, args, position, NAME)?;
                 let wanted = if size == 0 { text.len() } else { size };
                 let Some(text) = text.get(..wanted) else {
                     return Err(RaisedError::argument(lua, position + 2, NAME, "string too short"));
@@ -213,8 +205,8 @@ fn integer(number: f64) -> u64 {
 
 fn unpack(lua: &Lua, run: &RunState, args: &[Value]) -> mlua::Result<Variadic<Value>> {
     const NAME: &str = "unpack";
-    let template = text(lua, args, 0, NAME)?.as_bytes();
-    let data = text(lua, args, 1, NAME)?.as_bytes();
+    let template = text(lua, args, 0, NAME)?;
+    let data = text(lua, args, 1, NAME)?;
     let from = if args.get(2).is_some_and(|from| !from.is_nil()) {
         number(lua, args, 2, NAME)?
     } else {
@@ -241,18 +233,16 @@ fn unpack(lua: &Lua, run: &RunState, args: &[Value]) -> mlua::Result<Variadic<Va
         }
         let rest = data.get(at..).ok_or_else(short)?;
         let bytes = rest.get(..size).ok_or_else(short)?;
-        let fixed = || format.ordered(bytes.to_vec());
         match item {
             Item::Padding => {}
-            Item::Integer { signed } => values.push(Value::Number(read(&fixed(), signed))),
+            Item::Integer { signed } => {
+                values.push(Value::Number(read(format.bits(bytes), size, signed)));
+            }
             Item::Float => {
-                let number = <[u8; 4]>::try_from(fixed()).map_err(|_| short())?;
-                values.push(Value::Number(f64::from(f32::from_le_bytes(number))));
+                let bits = u32::try_from(format.bits(bytes)).map_err(|_| short())?;
+                values.push(Value::Number(f64::from(f32::from_bits(bits))));
             }
-            Item::Double => {
-                let number = <[u8; 8]>::try_from(fixed()).map_err(|_| short())?;
-                values.push(Value::Number(f64::from_le_bytes(number)));
-            }
+            Item::Double => values.push(Value::Number(f64::from_bits(format.bits(bytes)))),
             Item::Text => values.push(Value::String(run.meter.string(lua, bytes)?)),
             Item::Line => {
                 let Some(end) = memchr::memchr(0, rest) else {
@@ -272,17 +262,16 @@ fn unpack(lua: &Lua, run: &RunState, args: &[Value]) -> mlua::Result<Variadic<Va
 /// The maximum number of values that one call returns. Lua's stack holds 8000.
 pub(crate) const RESULTS_MAX: usize = 7000;
 
-/// Reads a little endian integer. Only the low 8 bytes count.
+/// Converts the `low` bits of an integer of `size` bytes to a double.
 #[allow(clippy::cast_precision_loss, reason = "Lua has doubles only")]
-fn read(bytes: &[u8], signed: bool) -> f64 {
-    let low = bytes.iter().take(8).rev().fold(0_u64, |number, byte| number << 8 | u64::from(*byte));
-    let unused = 64_usize.saturating_sub(bytes.len() * 8);
+fn read(low: u64, size: usize, signed: bool) -> f64 {
+    let unused = 64_usize.saturating_sub(size * 8);
     if signed && unused < 64 { (low.cast_signed() << unused >> unused) as f64 } else { low as f64 }
 }
 
 fn size(lua: &Lua, run: &RunState, args: &[Value]) -> mlua::Result<usize> {
     const NAME: &str = "size";
-    let template = text(lua, args, 0, NAME)?.as_bytes();
+    let template = text(lua, args, 0, NAME)?;
     let mut format = Format::new(lua, run, NAME, &template);
     let mut length = 0;
     while let Some((item, size, padding)) = format.next(length)? {

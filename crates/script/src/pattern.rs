@@ -67,7 +67,12 @@ impl<'a, E> Matcher<'a, E> {
 
     /// The range of the first match at or after `from`. An anchored match begins at `from`.
     pub(crate) fn find(&mut self, from: usize, anchored: bool) -> Outcome<Option<Range<usize>>, E> {
-        for start in from..=self.text.len() {
+        let first = if anchored || from > self.text.len() { None } else { self.first_item()? };
+        let mut start = from;
+        while start <= self.text.len() {
+            if let Some(Range { start: p, end }) = first {
+                start += self.run_length(start, p, end, false)?;
+            }
             self.captures.clear();
             self.depth = 0;
             if let Some(end) = self.matches(start, 0)? {
@@ -76,21 +81,63 @@ impl<'a, E> Matcher<'a, E> {
             if anchored {
                 break;
             }
+            start += 1;
         }
         Ok(None)
     }
 
-    /// The captures of the last match, or the whole match if there are none.
-    pub(crate) fn found(&self, whole: &Range<usize>) -> Outcome<Vec<CaptureValue>, E> {
-        if self.captures.is_empty() {
-            return Ok(vec![CaptureValue::Text(whole.clone())]);
+    /// Returns the position in the pattern of the character, class or set that every match begins
+    /// with, if there is one.
+    fn first_item(&mut self) -> Outcome<Option<Range<usize>>, E> {
+        let p = usize::from(self.at(0) == Some(b'('));
+        if let (None | Some(b'(' | b')' | b'$'), _)
+        | (Some(b'%'), Some(b'b' | b'f' | b'0'..=b'9')) = (self.at(p), self.at(p + 1))
+        {
+            return Ok(None);
         }
-        let found = self.captures.iter().map(|capture| match *capture {
-            Capture::Open(_) => Err("unfinished capture".into()),
-            Capture::Closed(from, to) => Ok(CaptureValue::Text(from..to)),
-            Capture::Position(at) => Ok(CaptureValue::Position(at + 1)),
-        });
-        found.collect()
+        let end = self.class_end(p)?;
+        Ok((!matches!(self.at(end), Some(b'?' | b'*' | b'-'))).then_some(p..end))
+    }
+
+    /// Counts the consecutive characters from `s` that match the item between `p` and `end`, or
+    /// that do not match it if `fits` is false.
+    fn run_length(&mut self, s: usize, p: usize, end: usize, fits: bool) -> Outcome<usize, E> {
+        // A set is slow to test, so fewer characters are tested between two reports.
+        let is_set = end - p > 2;
+        let chunk_bytes =
+            if is_set { REPORTED_STEPS_MIN.div_ceil(end - p) } else { REPORTED_STEPS_MIN };
+        let mut length = 0;
+        for chunk in self.text.get(s..).unwrap_or_default().chunks(chunk_bytes) {
+            let mut bytes = chunk.iter().copied();
+            let other = match (self.at(p), self.at(p + 1)) {
+                (Some(b'.'), _) => (!fits).then_some(0),
+                (Some(b'%'), Some(class)) => bytes.position(|byte| in_class(byte, class) != fits),
+                (Some(b'['), _) => bytes.position(|byte| self.in_set(byte, p, end - 1) != fits),
+                (plain, _) => bytes.position(|byte| (plain == Some(byte)) != fits),
+            };
+            let count = other.unwrap_or(chunk.len());
+            self.step(count * (end - p))?;
+            length += count;
+            if other.is_some() {
+                break;
+            }
+        }
+        Ok(length)
+    }
+
+    /// The captures of the last match, or the whole match if there are none.
+    pub(crate) fn found(
+        &self,
+        whole: &Range<usize>,
+    ) -> Outcome<impl Iterator<Item = CaptureValue> + Clone, E> {
+        if self.captures.iter().any(|capture| matches!(capture, Capture::Open(_))) {
+            return Err("unfinished capture".into());
+        }
+        let whole = self.captures.is_empty().then(|| CaptureValue::Text(whole.clone()));
+        Ok(whole.into_iter().chain(self.captures.iter().map(|capture| match *capture {
+            Capture::Closed(from, to) => CaptureValue::Text(from..to),
+            Capture::Open(at) | Capture::Position(at) => CaptureValue::Position(at + 1),
+        })))
     }
 
     /// Whether the pattern has captures; known after a match.
@@ -98,6 +145,7 @@ impl<'a, E> Matcher<'a, E> {
         !self.captures.is_empty()
     }
 
+    #[inline]
     fn step(&mut self, steps: usize) -> Outcome<(), E> {
         self.steps += steps;
         if self.steps < REPORTED_STEPS_MIN {
@@ -180,11 +228,7 @@ impl<'a, E> Matcher<'a, E> {
 
     /// Greedy repetition: tries the longest run first.
     fn longest(&mut self, s: usize, p: usize, end: usize) -> Outcome<Option<usize>, E> {
-        let mut count = 0;
-        while self.single(s + count, p, end) {
-            self.step(end - p)?;
-            count += 1;
-        }
+        let count = self.run_length(s, p, end, true)?;
         for count in (0..=count).rev() {
             if let Some(end) = self.matches(s + count, end + 1)? {
                 return Ok(Some(end));
@@ -279,6 +323,7 @@ impl<'a, E> Matcher<'a, E> {
     }
 
     /// The position after the character, class or set at `p`.
+    #[inline]
     fn class_end(&mut self, p: usize) -> Outcome<usize, E> {
         match self.at(p) {
             Some(b'%') if self.at(p + 1).is_none() => {
@@ -305,6 +350,7 @@ impl<'a, E> Matcher<'a, E> {
     }
 
     /// Returns whether the character at `s` matches the pattern item between `p` and `end`.
+    #[inline]
     fn single(&self, s: usize, p: usize, end: usize) -> bool {
         let Some(byte) = self.text.get(s).copied() else { return false };
         match (self.at(p), self.at(p + 1)) {
@@ -348,19 +394,52 @@ impl<'a, E> Matcher<'a, E> {
 }
 
 /// Whether `byte` is in a class like `%d`. An upper-case letter negates the class.
+#[inline]
 fn in_class(byte: u8, class: u8) -> bool {
-    let is = match class.to_ascii_lowercase() {
-        b'a' => byte.is_ascii_alphabetic(),
-        b'c' => byte.is_ascii_control(),
-        b'd' => byte.is_ascii_digit(),
-        b'l' => byte.is_ascii_lowercase(),
-        b'p' => byte.is_ascii_punctuation(),
-        b's' => byte.is_ascii_whitespace() || byte == 0x0B,
-        b'u' => byte.is_ascii_uppercase(),
-        b'w' => byte.is_ascii_alphanumeric(),
-        b'x' => byte.is_ascii_hexdigit(),
-        b'z' => byte == 0,
-        _ => return class == byte,
-    };
-    is != class.is_ascii_uppercase()
+    let bit = letter_bit(class);
+    if bit & CLASS_LETTERS == 0 {
+        return class == byte;
+    }
+    let classes = CLASSES.get(usize::from(byte)).copied().unwrap_or_default();
+    (classes & bit != 0) != class.is_ascii_uppercase()
+}
+
+/// The letters that name a class, as bits. Each class contains one of these characters.
+const CLASS_LETTERS: u32 = classes_of(b'a')
+    | classes_of(b'A')
+    | classes_of(b'0')
+    | classes_of(b'.')
+    | classes_of(b' ')
+    | classes_of(0);
+
+/// The classes of each byte, as bits. A lookup has no branch that depends on the class.
+static CLASSES: [u32; 256] = {
+    let (mut classes, mut byte) = ([0; 256], 0_u8);
+    #[expect(clippy::indexing_slicing, reason = "the compiler refuses a bad index")]
+    while byte.is_ascii() {
+        classes[byte as usize] = classes_of(byte);
+        byte += 1;
+    }
+    classes
+};
+
+/// Returns the bit of a letter in either case, or 0 for any other character.
+const fn letter_bit(letter: u8) -> u32 {
+    if letter.is_ascii_alphabetic() { 1 << (letter & 31) } else { 0 }
+}
+
+const fn classes_of(byte: u8) -> u32 {
+    const fn bit_if(letter: u8, is_member: bool) -> u32 {
+        if is_member { letter_bit(letter) } else { 0 }
+    }
+    bit_if(b'a', byte.is_ascii_alphabetic())
+        | bit_if(b'c', byte.is_ascii_control())
+        | bit_if(b'd', byte.is_ascii_digit())
+        | bit_if(b'l', byte.is_ascii_lowercase())
+        | bit_if(b'p', byte.is_ascii_punctuation())
+        | bit_if(b's', byte.is_ascii_whitespace() || byte == 0x0B)
+        | bit_if(b'u', byte.is_ascii_uppercase())
+        | bit_if(b'w', byte.is_ascii_alphanumeric())
+        | bit_if(b'x', byte.is_ascii_hexdigit())
+        | bit_if(b'z', byte == 0)
 }

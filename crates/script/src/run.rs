@@ -4,7 +4,7 @@
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 
-use mlua::{Function, IntoLuaMulti, Lua, Value, Variadic};
+use mlua::{Function, IntoLuaMulti, Lua, MultiValue, Value};
 
 use crate::json::settings::Settings;
 use crate::library::Registrations;
@@ -41,9 +41,9 @@ impl RunState {
         function: impl Fn(&Lua, &Self, &[Value]) -> mlua::Result<R> + 'static,
     ) -> mlua::Result<Function> {
         let run = Rc::clone(self);
-        lua.create_function(move |lua, args: Variadic<Value>| {
+        lua.create_function(move |lua, mut args: MultiValue| {
             run.meter.charge(lua, CALL_STEPS + args.len() * VALUE_STEPS)?;
-            function(lua, &run, &args)
+            function(lua, &run, args.make_contiguous())
         })
     }
 }

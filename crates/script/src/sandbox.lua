@@ -9,7 +9,7 @@ local create, resume, wrap = coroutine.create, coroutine.resume, coroutine.wrap
 local concat, insert, remove, sort, modf = table.concat, table.insert, table.remove, table.sort, math.modf
 local byte, find, match, sub = string.byte, string.find, string.match, string.sub
 local trade, plain, raised, charge, collect = native.trade, native.plain, native.raised, native.charge, native.collect
-local advance, substitute = native.gmatch, native.gsub
+local advance, batch, substitute = native.next_match, native.gmatch, native.gsub
 
 -- Lua's hook does not run inside C functions. A loop over more than FEW values is therefore written
 -- in Lua, or charged before it runs. meter.rs defines the unit of work.
@@ -34,8 +34,9 @@ local function wrong(value, what, position, name)
   error("bad argument #" .. position .. " to '" .. name .. "' (" .. what .. " expected, got " .. type(value) .. ")", 4)
 end
 
-local function expect(value, what, position, name)
-  if type(value) ~= what then wrong(value, what, position, name) end
+-- Callers check the type themselves, because another call would double the cost of `pairs` or `table.insert`.
+local function reject(value, what, position, name)
+  wrong(value, what, position, name)
 end
 
 -- Lua's functions accept a string where they expect a number, and vice versa.
@@ -56,29 +57,29 @@ local globals = {
 }
 
 function globals.next(t, key)
-  expect(t, "table", 1, "next")
+  if type(t) ~= "table" then reject(t, "table", 1, "next") end
   return next(contents[t] or t, key)
 end
 
 function globals.pairs(t)
-  expect(t, "table", 1, "pairs")
+  if type(t) ~= "table" then reject(t, "table", 1, "pairs") end
   if contents[t] then return globals.next, t, nil end
   return next, t, nil
 end
 
 function globals.rawget(t, key)
-  expect(t, "table", 1, "rawget")
+  if type(t) ~= "table" then reject(t, "table", 1, "rawget") end
   return rawget(contents[t] or t, key)
 end
 
 function globals.rawset(t, key, value)
-  expect(t, "table", 1, "rawset")
+  if type(t) ~= "table" then reject(t, "table", 1, "rawset") end
   if contents[t] then error("Attempt to modify a readonly table", 0) end
   return rawset(t, key, value)
 end
 
 function globals.setmetatable(t, metatable)
-  expect(t, "table", 1, "setmetatable")
+  if type(t) ~= "table" then reject(t, "table", 1, "setmetatable") end
   if contents[t] then error("Attempt to modify a readonly table", 0) end
   return setmetatable(t, metatable)
 end
@@ -102,7 +103,7 @@ function globals.collectgarbage(what)
 end
 
 function globals.unpack(t, ...)
-  expect(t, "table", 1, "unpack")
+  if type(t) ~= "table" then reject(t, "table", 1, "unpack") end
   local first, last = ...
   local count = (last == nil and #t or integer(last, 3, "unpack")) - (first == nil and 0 or integer(first, 2, "unpack") - 1)
   if not (count > 0) then return end
@@ -136,7 +137,7 @@ function globals.loadstring(text, name)
 end
 
 function globals.load(read, name)
-  expect(read, "function", 1, "load")
+  if type(read) ~= "function" then reject(read, "function", 1, "load") end
   name = name == nil and "=(load)" or text_of(name, 2, "load")
   local pieces = {}
   while true do
@@ -239,7 +240,7 @@ end
 
 -- A few keys can make `#t` a billion, so even a small table may need the loops below.
 function table.insert(t, ...)
-  expect(t, "table", 1, "insert")
+  if type(t) ~= "table" then reject(t, "table", 1, "insert") end
   if contents[t] then error("Attempt to modify a readonly table", 2) end
   local count = select("#", ...)
   if count == 1 then return insert(t, (...)) end
@@ -256,7 +257,7 @@ function table.insert(t, ...)
 end
 
 function table.remove(t, position)
-  expect(t, "table", 1, "remove")
+  if type(t) ~= "table" then reject(t, "table", 1, "remove") end
   local last = #t
   position = position == nil and last or integer(position, 2, "remove")
   if not (position >= 1 and position <= last) then return end
@@ -277,8 +278,8 @@ end
 
 -- The hook runs in the comparator, if that is written in Lua.
 function table.sort(t, less)
-  expect(t, "table", 1, "sort")
-  if less ~= nil then expect(less, "function", 2, "sort") end
+  if type(t) ~= "table" then reject(t, "table", 1, "sort") end
+  if less ~= nil and type(less) ~= "function" then reject(less, "function", 2, "sort") end
   local fine, problem = pcall(sort, t, less and function(left, right) return (less(left, right)) end or ascending)
   if fine then return end
   problem = raised(problem)
@@ -287,7 +288,7 @@ function table.sort(t, less)
 end
 
 function table.maxn(t)
-  expect(t, "table", 1, "maxn")
+  if type(t) ~= "table" then reject(t, "table", 1, "maxn") end
   local most = 0
   for key in next, t do
     if type(key) == "number" and key > most then most = key end
@@ -296,8 +297,8 @@ function table.maxn(t)
 end
 
 function table.foreach(t, f)
-  expect(t, "table", 1, "foreach")
-  expect(f, "function", 2, "foreach")
+  if type(t) ~= "table" then reject(t, "table", 1, "foreach") end
+  if type(f) ~= "function" then reject(f, "function", 2, "foreach") end
   for key, value in next, t do
     local result = f(key, value)
     if result ~= nil then return result end
@@ -305,8 +306,8 @@ function table.foreach(t, f)
 end
 
 function table.foreachi(t, f)
-  expect(t, "table", 1, "foreachi")
-  expect(f, "function", 2, "foreachi")
+  if type(t) ~= "table" then reject(t, "table", 1, "foreachi") end
+  if type(f) ~= "function" then reject(f, "function", 2, "foreachi") end
   for position = 1, #t do
     local result = f(position, rawget(t, position))
     if result ~= nil then return result end
@@ -317,15 +318,19 @@ end
 -- Lua, so that their errors propagate unchanged.
 function string.gmatch(text, pattern)
   text, pattern = text_of(text, 1, "gmatch"), text_of(pattern, 2, "gmatch")
-  local from = 1
-  local function found(first, last, ...)
-    if not first then return nil end
-    from = last + 1
-    -- After an empty match, skip one character.
-    if last < first then from = from + 1 end
-    return ...
+  -- `values` holds `count` captures, `width` for each match. Those up to `at` have been returned.
+  local from, values, count, width, at = 1, nil, 0, 0, 0
+  return function()
+    if at == count then
+      if not from then return nil end
+      values, count, width, from = batch(text, pattern, from)
+      at = 0
+      if not values then return nil end
+    end
+    at = at + width
+    if width == 1 then return values[at] end
+    return unpack(values, at - width + 1, at)
   end
-  return function() return found(advance(text, pattern, from)) end
 end
 
 local function replacement(text, by, first, last, ...)

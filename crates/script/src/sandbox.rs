@@ -6,8 +6,9 @@ use std::rc::Rc;
 use mlua::chunk::ChunkMode;
 use mlua::{Function, Lua, LuaOptions, MultiValue, StdLib, Table, Value};
 
+use crate::arguments::{as_text, whole};
 use crate::calls;
-use crate::failure::{self, RaisedError, SANDBOX_NAME, number};
+use crate::failure::{self, RaisedError, SANDBOX_NAME};
 use crate::json::Cjson;
 use crate::meter::Request;
 use crate::run::RunState;
@@ -86,10 +87,10 @@ fn natives(lua: &Lua, run: &Rc<RunState>) -> mlua::Result<Table> {
         let [given] = args else {
             return Err(RaisedError::Reply(b"ERR wrong number of arguments".to_vec()).into());
         };
-        let text = lua.coerce_string(given.clone())?.map(|text| text.as_bytes());
+        let text = as_text(lua, given)?;
         let text = text.as_deref().unwrap_or_default();
         run.meter.charge(lua, DIGEST_STEPS * text.len())?;
-        lua.create_string(crate::sha1_hex(text))
+        run.meter.string(lua, &crate::sha1_hex(text))
     };
     native.set("sha1hex", run.function(lua, digest)?)?;
     let setresp = |lua: &Lua, run: &RunState, args: &[Value]| {
@@ -167,8 +168,7 @@ fn random(lua: &Lua, run: &Rc<RunState>, math: &Table) -> mlua::Result<()> {
         let fraction = random.fraction();
         run.random.set(random);
         let bound = |position: usize| {
-            let given = args.get(position).cloned().unwrap_or(Value::Nil);
-            number(lua, &given, position + 1, "random")
+            whole(lua, args.get(position).unwrap_or(&Value::Nil), position + 1, "random")
         };
         let empty =
             |position: usize| RaisedError::argument(lua, position, "random", "interval is empty");
@@ -189,7 +189,7 @@ fn random(lua: &Lua, run: &Rc<RunState>, math: &Table) -> mlua::Result<()> {
     let at = Rc::clone(run);
     let seed = move |lua: &Lua, seed: Value| {
         // Only the low 32 bits count.
-        let seed = number(lua, &seed, 1, "randomseed")?.rem_euclid(4_294_967_296.0);
+        let seed = whole(lua, &seed, 1, "randomseed")?.rem_euclid(4_294_967_296.0);
         #[allow(
             clippy::cast_possible_truncation,
             clippy::cast_sign_loss,

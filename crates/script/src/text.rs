@@ -4,12 +4,13 @@
 use std::ops::Range;
 use std::rc::Rc;
 
-use mlua::{Lua, LuaString, Table, Value, Variadic};
+use mlua::{BorrowedBytes, Either, IntoLuaMulti, Lua, LuaString, Table, Value, Variadic};
 
+use crate::arguments::{self, as_text, kind, whole};
 use crate::convert::truncated;
-use crate::failure::{RaisedError, number};
-use crate::meter::Meter;
-use crate::number::general;
+use crate::failure::RaisedError;
+use crate::meter::{Meter, VALUE_BYTES, VALUE_STEPS, unlimited};
+use crate::number::{LUA_PRECISION, general, is_printed_in_full, with_digits};
 use crate::pattern::{CaptureValue, Failure, Matcher};
 use crate::run::RunState;
 
@@ -17,29 +18,42 @@ use crate::run::RunState;
 const MATCHER_STEPS: usize = 5;
 /// The maximum number of results that fit on Lua's stack.
 const RESULTS_MAX: usize = 7997;
+/// `string.gmatch` gets up to this many matches per call, because a call costs more than a match.
+const BATCH_MATCHES_MAX: usize = 16;
+/// The most matcher steps for the matches of a batch after its first, which a script may never use.
+const AHEAD_STEPS_MAX: usize = 1024;
+
+/// The reason why the meter has stopped a match. It is boxed to keep the matcher's results small.
+type Stop = Box<mlua::Error>;
 
 /// Adds the functions to `string` and `table`, and the helpers from which `sandbox.lua` builds
 /// `string.gsub` and `string.gmatch`.
 pub(crate) fn extend(lua: &Lua, run: &Rc<RunState>, native: &Table) -> mlua::Result<()> {
-    let add = |to: &Table,
-               name: &'static str,
-               function: fn(&Call<'_>) -> mlua::Result<Variadic<Value>>| {
-        let function = move |lua: &Lua, run: &RunState, args: &[Value]| {
-            function(&Call { lua, meter: &run.meter, name, args })
-        };
-        to.set(name, run.function(lua, function)?)
-    };
     let string = &lua.globals().get("string")?;
-    add(string, "find", |call| search(call, true))?;
-    add(string, "match", |call| search(call, false))?;
-    add(string, "rep", repeat)?;
-    add(string, "byte", bytes)?;
-    add(string, "lower", |call| changed(call, <[u8]>::make_ascii_lowercase))?;
-    add(string, "upper", |call| changed(call, <[u8]>::make_ascii_uppercase))?;
-    add(string, "reverse", |call| changed(call, <[u8]>::reverse))?;
-    add(&lua.globals().get("table")?, "concat", join)?;
-    add(native, "gsub", substitute)?;
-    add(native, "gmatch", next)
+    add(lua, run, string, "find", |call| search(call, true))?;
+    add(lua, run, string, "match", |call| search(call, false))?;
+    add(lua, run, string, "rep", repeat)?;
+    add(lua, run, string, "byte", bytes)?;
+    add(lua, run, string, "lower", |call| changed(call, <[u8]>::make_ascii_lowercase))?;
+    add(lua, run, string, "upper", |call| changed(call, <[u8]>::make_ascii_uppercase))?;
+    add(lua, run, string, "reverse", |call| changed(call, <[u8]>::reverse))?;
+    add(lua, run, &lua.globals().get("table")?, "concat", join)?;
+    add(lua, run, native, "gsub", substitute)?;
+    add(lua, run, native, "gmatch", batch)?;
+    add(lua, run, native, "next_match", next)
+}
+
+fn add<R: IntoLuaMulti + 'static>(
+    lua: &Lua,
+    run: &Rc<RunState>,
+    to: &Table,
+    name: &'static str,
+    function: fn(&Call<'_>) -> mlua::Result<R>,
+) -> mlua::Result<()> {
+    let function = move |lua: &Lua, run: &RunState, args: &[Value]| {
+        function(&Call { lua, meter: &run.meter, name, args })
+    };
+    to.set(name, run.function(lua, function)?)
 }
 
 struct Call<'a> {
@@ -50,62 +64,52 @@ struct Call<'a> {
 }
 
 impl Call<'_> {
-    fn text(&self, position: usize) -> mlua::Result<LuaString> {
-        let given = self.args.get(position).cloned().unwrap_or(Value::Nil);
-        if let Some(text) = self.lua.coerce_string(given)? {
-            return Ok(text);
-        }
-        Err(self.wrong(position, "string"))
+    fn text(&self, position: usize) -> mlua::Result<BorrowedBytes> {
+        arguments::text(self.lua, self.args, position, self.name)
     }
 
-    fn wrong(&self, position: usize, expected: &str) -> mlua::Error {
-        let kind = self.args.get(position).map_or("no value", kind);
-        let why = format!("{expected} expected, got {kind}");
-        RaisedError::argument(self.lua, position + 1, self.name, &why)
-    }
-
-    fn string(&self, bytes: &[u8]) -> mlua::Result<Value> {
-        self.meter.string(self.lua, bytes).map(Value::String)
+    fn string(&self, bytes: &[u8]) -> mlua::Result<LuaString> {
+        self.meter.string(self.lua, bytes)
     }
 
     fn append(&self, out: &mut Vec<u8>, bytes: Option<&[u8]>) -> mlua::Result<()> {
         self.meter.append(self.lua, out, bytes.unwrap_or_default())
     }
 
-    fn matched(&self, steps: usize) -> mlua::Result<()> {
-        self.meter.charge(self.lua, steps * MATCHER_STEPS)
+    fn matched(&self, steps: usize) -> Result<(), Stop> {
+        self.meter.charge(self.lua, steps * MATCHER_STEPS).map_err(Box::new)
     }
 
     fn number(&self, position: usize, otherwise: i64) -> mlua::Result<i64> {
         match self.args.get(position) {
             None | Some(Value::Nil) => Ok(otherwise),
-            Some(given) => number(self.lua, given, position + 1, self.name).map(truncated),
+            Some(given) => whole(self.lua, given, position + 1, self.name).map(truncated),
         }
     }
 
-    fn failed(&self, failure: Failure<mlua::Error>) -> mlua::Error {
+    fn failed(&self, failure: Failure<Stop>) -> mlua::Error {
         match failure {
             Failure::Pattern(why) => RaisedError::text(self.lua, why),
-            Failure::Stopped(error) => error,
+            Failure::Stopped(error) => *error,
         }
     }
 
-    /// The captures as Lua values.
-    fn values(&self, text: &[u8], found: Vec<CaptureValue>) -> mlua::Result<Vec<Value>> {
-        let value = |found| match found {
-            CaptureValue::Position(at) => Ok(Value::Integer(i64::try_from(at).unwrap_or(i64::MAX))),
-            CaptureValue::Text(range) => self.string(text.get(range).unwrap_or_default()),
-        };
-        found.into_iter().map(value).collect()
-    }
-}
-
-/// The type of a value, as Lua 5.1 calls it.
-fn kind(value: &Value) -> &'static str {
-    match value {
-        Value::Integer(_) => "number",
-        Value::LightUserData(_) => "userdata",
-        other => other.type_name(),
+    /// Appends the captures to `values`.
+    fn push_captures(
+        &self,
+        values: &mut Vec<Value>,
+        text: &[u8],
+        found: impl Iterator<Item = CaptureValue>,
+    ) -> mlua::Result<()> {
+        for capture in found {
+            values.push(match capture {
+                CaptureValue::Position(at) => place(at),
+                CaptureValue::Text(range) => {
+                    Value::String(self.string(text.get(range).unwrap_or_default())?)
+                }
+            });
+        }
+        Ok(())
     }
 }
 
@@ -116,7 +120,6 @@ fn place(at: usize) -> Value {
 /// `string.find` and `string.match`.
 fn search(call: &Call<'_>, find: bool) -> mlua::Result<Variadic<Value>> {
     let (text, pattern) = (call.text(0)?, call.text(1)?);
-    let (text, pattern) = (text.as_bytes(), pattern.as_bytes());
     // A negative position counts from the end.
     let from = call.number(2, 1)?;
     let length = i64::try_from(text.len()).unwrap_or(i64::MAX);
@@ -124,7 +127,7 @@ fn search(call: &Call<'_>, find: bool) -> mlua::Result<Variadic<Value>> {
     let from = usize::try_from(from.clamp(1, length + 1) - 1).unwrap_or_default();
     let plain = !matches!(call.args.get(3), None | Some(Value::Nil | Value::Boolean(false)));
     call.meter.charge(call.lua, 2 * pattern.len())?;
-    if find && (plain || !pattern.iter().any(|byte| b"^$*+?.([%-".contains(byte))) {
+    if find && (plain || !pattern.iter().copied().any(is_special)) {
         let rest = text.get(from..).unwrap_or_default();
         let found = position(rest, &pattern);
         call.meter.charge(call.lua, found.unwrap_or(rest.len()) / 8)?;
@@ -138,27 +141,35 @@ fn search(call: &Call<'_>, find: bool) -> mlua::Result<Variadic<Value>> {
     let Some(whole) = matcher.find(from, anchored).map_err(|failure| call.failed(failure))? else {
         return Ok(vec![Value::Nil].into());
     };
-    let captures = if find && !matcher.has_captures() {
-        Vec::new()
-    } else {
-        matcher.found(&whole).map_err(|failure| call.failed(failure))?
-    };
-    let mut values = if find { vec![place(whole.start + 1), place(whole.end)] } else { Vec::new() };
-    values.extend(call.values(&text, captures)?);
+    let mut values = Vec::with_capacity(4);
+    if find {
+        values.extend([place(whole.start + 1), place(whole.end)]);
+    }
+    if !find || matcher.has_captures() {
+        let found = matcher.found(&whole).map_err(|failure| call.failed(failure))?;
+        call.push_captures(&mut values, &text, found)?;
+    }
     Ok(values.into())
+}
+
+/// Returns whether `byte` makes a pattern more than a plain string.
+fn is_special(byte: u8) -> bool {
+    matches!(byte, b'^' | b'$' | b'*' | b'+' | b'?' | b'.' | b'(' | b'[' | b'%' | b'-')
 }
 
 /// The position of `wanted` in `text`, in linear time.
 fn position(text: &[u8], wanted: &[u8]) -> Option<usize> {
-    memchr::memmem::find(text, wanted)
+    match wanted {
+        [byte] => memchr::memchr(*byte, text),
+        _ => memchr::memmem::find(text, wanted),
+    }
 }
 
 /// `string.rep`. Returns at once for an empty string, and refuses a result that is too long.
-fn repeat(call: &Call<'_>) -> mlua::Result<Variadic<Value>> {
+fn repeat(call: &Call<'_>) -> mlua::Result<LuaString> {
     let text = call.text(0)?;
-    let count = number(call.lua, call.args.get(1).unwrap_or(&Value::Nil), 2, call.name)?;
+    let count = whole(call.lua, call.args.get(1).unwrap_or(&Value::Nil), 2, call.name)?;
     let count = usize::try_from(truncated(count)).unwrap_or_default();
-    let text = text.as_bytes();
     let length = text.len().saturating_mul(count);
     let mut out = Vec::new();
     call.meter.reserve(call.lua, &mut out, length)?;
@@ -166,12 +177,12 @@ fn repeat(call: &Call<'_>) -> mlua::Result<Variadic<Value>> {
     while out.len() < length {
         out.extend_from_within(..out.len().min(length - out.len()));
     }
-    Ok(vec![call.string(&out)?].into())
+    call.string(&out)
 }
 
 /// `string.byte`.
-fn bytes(call: &Call<'_>) -> mlua::Result<Variadic<Value>> {
-    let text = call.text(0)?.as_bytes();
+fn bytes(call: &Call<'_>) -> mlua::Result<Variadic<u8>> {
+    let text = call.text(0)?;
     let length = i64::try_from(text.len()).unwrap_or(i64::MAX);
     // A negative position counts from the end.
     let absolute = |at: i64| if at < 0 { (length + 1).saturating_add(at).max(0) } else { at };
@@ -183,22 +194,24 @@ fn bytes(call: &Call<'_>) -> mlua::Result<Variadic<Value>> {
         return Err(RaisedError::text(call.lua, "stack overflow (string slice too long)"));
     }
     call.meter.charge(call.lua, 16 * bytes.len())?;
-    Ok(bytes.iter().map(|byte| Value::Integer(i64::from(*byte))).collect())
+    Ok(bytes.to_vec().into())
 }
 
 /// `string.lower`, `string.upper` and `string.reverse`.
-fn changed(call: &Call<'_>, change: fn(&mut [u8])) -> mlua::Result<Variadic<Value>> {
+fn changed(call: &Call<'_>, change: fn(&mut [u8])) -> mlua::Result<LuaString> {
     let mut out = Vec::new();
-    call.append(&mut out, Some(&call.text(0)?.as_bytes()))?;
+    call.append(&mut out, Some(&call.text(0)?))?;
     change(&mut out);
-    Ok(vec![call.string(&out)?].into())
+    call.string(&out)
 }
 
 /// `table.concat`.
-fn join(call: &Call<'_>) -> mlua::Result<Variadic<Value>> {
+fn join(call: &Call<'_>) -> mlua::Result<LuaString> {
     let has_separator = call.args.get(1).is_some_and(|separator| !separator.is_nil());
-    let separator = has_separator.then(|| call.text(1)).transpose()?.map(|text| text.as_bytes());
-    let Some(Value::Table(table)) = call.args.first() else { return Err(call.wrong(0, "table")) };
+    let separator = has_separator.then(|| call.text(1)).transpose()?;
+    let Some(Value::Table(table)) = call.args.first() else {
+        return Err(arguments::wrong_type(call.lua, call.args, 0, call.name, "table"));
+    };
     let first = call.number(2, 1)?;
     let last = call.number(3, i64::try_from(table.raw_len()).unwrap_or(i64::MAX))?;
     let mut out = Vec::new();
@@ -211,12 +224,14 @@ fn join(call: &Call<'_>) -> mlua::Result<Variadic<Value>> {
                 call.append(&mut out, Some(&text.as_bytes()))?;
                 continue;
             }
-            Value::Integer(number) if number.unsigned_abs() < 100_000_000_000_000 => {
-                number.to_string()
+            Value::Integer(number) if is_printed_in_full(number) => {
+                call.meter.charge(call.lua, VALUE_STEPS)?;
+                with_digits(number, |digits| call.append(&mut out, Some(digits)))?;
+                continue;
             }
             #[allow(clippy::cast_precision_loss, reason = "it was a double before")]
-            Value::Integer(number) => general(number as f64, 14),
-            Value::Number(number) => general(number, 14),
+            Value::Integer(number) => general(number as f64, LUA_PRECISION),
+            Value::Number(number) => general(number, LUA_PRECISION),
             other => {
                 let kind = kind(&other);
                 let why =
@@ -227,13 +242,13 @@ fn join(call: &Call<'_>) -> mlua::Result<Variadic<Value>> {
         call.meter.charge(call.lua, 30 * number.len())?;
         call.append(&mut out, Some(number.as_bytes()))?;
     }
-    Ok(vec![call.string(&out)?].into())
+    call.string(&out)
 }
 
 /// `string.gsub` with a string as the replacement.
-fn substitute(call: &Call<'_>) -> mlua::Result<Variadic<Value>> {
+fn substitute(call: &Call<'_>) -> mlua::Result<(LuaString, i64)> {
     let (text, pattern, by) = (call.text(0)?, call.text(1)?, call.args.get(2));
-    let Some(by) = by.map(|by| call.lua.coerce_string(by.clone())).transpose()?.flatten() else {
+    let Some(by) = by.map(|by| as_text(call.lua, by)).transpose()?.flatten() else {
         return Err(RaisedError::argument(
             call.lua,
             3,
@@ -241,7 +256,6 @@ fn substitute(call: &Call<'_>) -> mlua::Result<Variadic<Value>> {
             "string/function/table expected",
         ));
     };
-    let (text, pattern, by) = (text.as_bytes(), pattern.as_bytes(), by.as_bytes());
     let limit = call.number(3, i64::MAX)?;
     let (pattern, anchored) =
         pattern.strip_prefix(b"^").map_or((&*pattern, false), |rest| (rest, true));
@@ -269,7 +283,7 @@ fn substitute(call: &Call<'_>) -> mlua::Result<Variadic<Value>> {
         }
     }
     call.append(&mut out, text.get(at..))?;
-    Ok(vec![call.string(&out)?, Value::Integer(count)].into())
+    Ok((call.string(&out)?, count))
 }
 
 /// Appends `by`, in which `%0` is the whole match and `%1` the first capture.
@@ -279,15 +293,15 @@ fn insert(
     text: &[u8],
     by: &[u8],
     whole: &Range<usize>,
-    found: &[CaptureValue],
+    found: &(impl Iterator<Item = CaptureValue> + Clone),
 ) -> mlua::Result<()> {
     let mut rest = by;
     while let Some(at) = memchr::memchr(b'%', rest) {
         call.append(out, rest.get(..at))?;
         match rest.get(at + 1) {
             Some(b'0') => call.append(out, text.get(whole.clone()))?,
-            Some(digit @ b'1'..=b'9') => match found.get(usize::from(digit - b'1')) {
-                Some(CaptureValue::Text(range)) => call.append(out, text.get(range.clone()))?,
+            Some(digit @ b'1'..=b'9') => match found.clone().nth(usize::from(digit - b'1')) {
+                Some(CaptureValue::Text(range)) => call.append(out, text.get(range))?,
                 Some(CaptureValue::Position(at)) => {
                     call.append(out, Some(at.to_string().as_bytes()))?;
                 }
@@ -300,20 +314,71 @@ fn insert(
     call.append(out, Some(rest))
 }
 
-/// For `string.gmatch`, and `string.gsub` with a function: the start, end and captures of the next
-/// match at or after a position.
+/// For `string.gmatch`: returns the captures of the next matches at or after a position in one
+/// list, the list's length, the number of captures per match, and the position at which the search
+/// continues, or nil if there are no more matches.
+fn batch(call: &Call<'_>) -> mlua::Result<(Option<Table>, usize, usize, Option<usize>)> {
+    let (text, pattern) = (call.text(0)?, call.text(1)?);
+    let from = usize::try_from(call.number(2, 1)? - 1).unwrap_or_default();
+    let mut found = Vec::with_capacity(BATCH_MATCHES_MAX);
+    let mut go_on = |steps| call.matched(steps);
+    let first = advance(&mut Matcher::new(&text, &pattern, &mut go_on), from, &mut found);
+    let Some(from) = first.map_err(|failure| call.failed(failure))? else {
+        return Ok((None, 0, 0, None));
+    };
+    let (width, mut steps_ahead) = (found.len(), 0);
+    let mut go_on = |steps| {
+        steps_ahead += steps;
+        if steps_ahead < AHEAD_STEPS_MAX { Ok(()) } else { Err(()) }
+    };
+    let mut matcher = Matcher::new(&text, &pattern, &mut go_on);
+    let mut next = Some(from);
+    // A match that is slow or fails is left to the next call, where it is the first.
+    while found.len() < BATCH_MATCHES_MAX * width
+        && let Some(from) = next
+        && let Ok(after) = advance(&mut matcher, from, &mut found)
+    {
+        next = after;
+    }
+    call.matched(steps_ahead).map_err(|error| *error)?;
+    call.meter.make_space(call.lua, (1 + found.len()) * VALUE_BYTES)?;
+    let values = found.iter().map(|capture| match capture {
+        CaptureValue::Position(at) => Either::Left(*at),
+        CaptureValue::Text(range) => {
+            Either::Right(call.meter.text(text.get(range.clone()).unwrap_or_default()))
+        }
+    });
+    let values = unlimited(call.lua, || call.lua.create_sequence_from(values))?;
+    Ok((Some(values), found.len(), width, next.map(|from| from + 1)))
+}
+
+/// Appends the captures of the first match at or after `from` to `found`. Returns where the next
+/// match may begin, or `None` if there was no match.
+fn advance<E>(
+    matcher: &mut Matcher<'_, E>,
+    from: usize,
+    found: &mut Vec<CaptureValue>,
+) -> Result<Option<usize>, Failure<E>> {
+    let Some(whole) = matcher.find(from, false)? else { return Ok(None) };
+    found.extend(matcher.found(&whole)?);
+    // After an empty match, skip one character.
+    Ok(Some(whole.end + usize::from(whole.is_empty())))
+}
+
+/// For `string.gsub` with a function or a table: the start, end and captures of the next match at
+/// or after a position.
 fn next(call: &Call<'_>) -> mlua::Result<Variadic<Value>> {
     let (text, pattern) = (call.text(0)?, call.text(1)?);
     let from = usize::try_from(call.number(2, 1)? - 1).unwrap_or_default();
     let anchored = matches!(call.args.get(3), Some(Value::Boolean(true)));
-    let (text, pattern) = (text.as_bytes(), pattern.as_bytes());
     let mut go_on = |steps| call.matched(steps);
     let mut matcher = Matcher::new(&text, &pattern, &mut go_on);
     let Some(whole) = matcher.find(from, anchored).map_err(|failure| call.failed(failure))? else {
         return Ok(vec![Value::Nil].into());
     };
     let found = matcher.found(&whole).map_err(|failure| call.failed(failure))?;
-    let mut values = vec![place(whole.start + 1), place(whole.end)];
-    values.extend(call.values(&text, found)?);
+    let mut values = Vec::with_capacity(4);
+    values.extend([place(whole.start + 1), place(whole.end)]);
+    call.push_captures(&mut values, &text, found)?;
     Ok(values.into())
 }

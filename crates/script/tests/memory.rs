@@ -50,6 +50,8 @@ fn nothing_is_copied_before_the_limit_is_checked() {
         ("cjson.encode(t)", no_memory),
         ("cjson.encode(('\\1'):rep(1e6))", no_memory),
         ("cjson.decode('[' .. ('{},'):rep(3e5) .. '1]')", no_memory),
+        ("local u = {} for i = 1, 1e7 do u[i] = cjson.decode('[[1],[2]]') end", no_memory),
+        ("local u = {} for i = 1, 1e7 do u[i] = ('x' .. i):upper() end", no_memory),
         ("cmsgpack.pack(t)", no_memory),
         ("cmsgpack.unpack('\\221\\0\\15\\0\\0' .. ('\\144'):rep(1e6))", no_memory),
         ("struct.pack(('c0'):rep(300), unpack(t))", no_memory),

@@ -154,3 +154,37 @@ local all = {unpack({}, 1, 1e9)}
 
 table.insert({}, "first", 1)
 --> err ERR user_script:1: bad argument #2 to 'insert' (number expected, got string) script: SHA, on @user_script:1.
+
+-- Objects of any width are written in the order of `pairs`, also inside each other.
+local function expected(value)
+  if type(value) ~= "table" then return tostring(value) end
+  local members = {}
+  for key, item in pairs(value) do members[#members + 1] = '"' .. key .. '":' .. expected(item) end
+  return "{" .. table.concat(members, ",") .. "}"
+end
+local same = {}
+for _, width in ipairs{1, 511, 512, 513, 9000} do
+  local outer = {}
+  for depth = 1, width > 600 and 1 or 14 do
+    local inner = {outer = outer, [depth] = 0}
+    for i = 1, width do inner["k" .. i] = i % 2 == 0 and {} or i % 100 end
+    outer = inner
+  end
+  same[#same + 1] = cjson.encode(outer) == expected(outer)
+end
+return same
+--> [1, 1, 1, 1, 1]
+
+return {cjson.encode({[2] = "b"}), cjson.encode({[0] = 1}), cjson.encode({{}, {{}}}), cjson.decode('"\255"'), cjson.decode('{"\255\\n":["\254"]}')["\255\n"]}
+--> ["[null,\"b\"]", "{\"0\":1}", "[{},[{}]]", "\xff", ["\xfe"]]
+
+-- The header of a map depends on its size, and a list with a hole is a map.
+local heads = {}
+for _, size in ipairs{0, 15, 16, 70000} do
+  local map = {}
+  for i = 1, size do map[-i] = i end
+  local packed = cmsgpack.pack({"first", map})
+  heads[#heads + 1] = {packed:byte(8), cmsgpack.unpack(packed)[2][-size] or 0}
+end
+return {heads, cmsgpack.pack({[2] = 1}), cmsgpack.pack({1, nil, 3}), cmsgpack.pack({1, x = 2})}
+--> [[[144, 0], [143, 15], [222, 16], [223, 70000]], "\x81\x02\x01", "\x82\x01\x01\x03\x03", "\x82\x01\x01\xa1x\x02"]

@@ -57,3 +57,31 @@ return string.find(nil, "x")
 
 return {("ab"):rep(3), ("ab"):rep(0), ("ab"):rep(-1), (""):rep(5)}
 --> ["ababab", "", "", ""]
+
+-- An iterator finds matches in batches. It returns all of them in order, and nothing afterwards.
+local counts = {}
+for _, length in ipairs{0, 1, 15, 16, 17, 32, 100} do
+  local text, count = "", 0
+  for i = 1, length do text = text .. "k" .. i .. "=\255" .. i .. ";" end
+  local iterator = text:gmatch("k(%d+)()=(\255%d+)")
+  for key, at, value in iterator do
+    count = count + 1
+    assert(key == tostring(count) and text:sub(at, at) == "=" and value == "\255" .. count)
+  end
+  counts[#counts + 1] = iterator() == nil and count
+end
+return counts
+--> [0, 1, 15, 16, 17, 32, 100]
+
+-- Later matches that take long are not lost.
+local lengths = {}
+for word in (("a "):rep(2) .. ("b"):rep(5000) .. (" "):rep(5000) .. "cc"):gmatch("%a+") do lengths[#lengths + 1] = #word end
+return lengths
+--> [1, 1, 5000, 2]
+
+-- Every class has the characters that it has in C.
+local all, sizes = "", {}
+for byte = 0, 255 do all = all .. string.char(byte) end
+for class in ("acdlpsuwxzACDLPSUWXZbe"):gmatch("[^b]") do sizes[#sizes + 1] = select(2, all:gsub("%" .. class, "")) end
+return sizes
+--> [52, 33, 10, 26, 32, 6, 26, 62, 22, 1, 204, 223, 246, 230, 224, 250, 230, 194, 234, 255, 1]

@@ -96,8 +96,7 @@ impl<H: Host> Session<'_, H> {
         self.interpreter.vm.run.begin(host.seed());
         let (ran, host) = self.hosted(&[], host, |vm, call| {
             let callbacks = vm.callbacks(callee, code, call)?;
-            let callback =
-                callbacks.raw_get::<Option<Function>>(vm.lua.create_string(callee.name)?)?;
+            let callback = callbacks.raw_get::<Option<Function>>(vm.run.meter.text(callee.name))?;
             // The function may be missing: a library can register different functions depending on
             // the version that `redis` reports.
             let callback = callback.ok_or_else(|| RunError::Reply(functions::not_found()))?;
@@ -153,7 +152,7 @@ impl Vm {
         call: &Function,
     ) -> Result<Table, RunError> {
         let (lua, meter) = (&self.lua, &self.run.meter);
-        meter.charge(lua, START_STEPS)?;
+        meter.settle(lua, START_STEPS)?;
         if let Some(kept) = self.libraries.get(callee.sha) {
             meter.largest_bytes.set(kept.largest_bytes);
             let kept = lua.registry_value(&kept.value)?;
@@ -167,7 +166,7 @@ impl Vm {
         } else {
             Value::Function(chunk)
         };
-        meter.charge(lua, 0)?;
+        meter.settle(lua, 0)?;
         let key = lua.create_registry_value(&value)?;
         let kept = CachedScript { value: key, largest_bytes: meter.largest_bytes.get() };
         self.libraries.insert(callee.sha, kept, meter.allocated_bytes.get().wrapping_sub(before));
@@ -216,7 +215,7 @@ impl Vm {
         // in this process.
         let read = || lua.load(&compiled.bytecode).set_mode(ChunkMode::Binary).into_function();
         let chunk = limited(lua, meter.limit_bytes.get(), read)?;
-        meter.charge(lua, 0)?;
+        meter.settle(lua, 0)?;
         // Bound the largest value by the longest constant. With the size of the whole library as
         // the bound, each instruction would be charged as hundreds.
         meter.largest_bytes.set(compiled.findings.constant_bytes);

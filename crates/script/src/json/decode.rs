@@ -1,11 +1,13 @@
 //! Parses JSON text into Lua values for `cjson.decode`.
 
-use mlua::{Lua, LuaString, Table, Value};
+use std::borrow::Cow;
+
+use mlua::{IntoLua, Lua, Table, Value};
 
 use super::settings::{DEPTH_MAX, Settings};
 use super::{Cjson, null};
 use crate::failure::RaisedError;
-use crate::meter::VALUE_STEPS;
+use crate::meter::{Meter, VALUE_STEPS};
 use crate::number::leading;
 use crate::run::RunState;
 
@@ -16,21 +18,21 @@ pub(super) fn decode(lua: &Lua, cjson: &Cjson, text: &[u8]) -> mlua::Result<Valu
     cjson.run.meter.charge(lua, 2 * text.len())?;
     let mut parser = Parser { lua, run: &cjson.run, settings: cjson.settings.get(), text, at: 0 };
     let token = parser.next()?;
-    let value = parser.value(token)?;
+    let value = cjson.run.meter.parsing(lua, text.len(), || parser.value(token))?;
     match parser.next()? {
         (Token::End, _) => Ok(value),
         other => Err(parser.unexpected("the end", &other)),
     }
 }
 
-enum Token {
+enum Token<'a> {
     ObjectBegin,
     ObjectEnd,
     ListBegin,
     ListEnd,
     Colon,
     Comma,
-    String(LuaString),
+    String(Cow<'a, [u8]>),
     Number(f64),
     Truth(bool),
     Null,
@@ -38,7 +40,7 @@ enum Token {
     Wrong(&'static str),
 }
 
-impl Token {
+impl Token<'_> {
     /// The token's name in error messages.
     fn name(&self) -> &'static str {
         match self {
@@ -67,7 +69,7 @@ struct Parser<'a> {
 }
 
 impl<'a> Parser<'a> {
-    fn unexpected(&self, expected: &str, (found, place): &(Token, usize)) -> mlua::Error {
+    fn unexpected(&self, expected: &str, (found, place): &(Token<'_>, usize)) -> mlua::Error {
         let place = place + 1;
         let text = format!("Expected {expected} but found {} at character {place}", found.name());
         RaisedError::text(self.lua, text)
@@ -78,7 +80,7 @@ impl<'a> Parser<'a> {
     }
 
     /// The next token and its position, or the position of an error.
-    fn next(&mut self) -> mlua::Result<(Token, usize)> {
+    fn next(&mut self) -> mlua::Result<(Token<'a>, usize)> {
         self.at += self
             .rest()
             .iter()
@@ -100,15 +102,17 @@ impl<'a> Parser<'a> {
         Ok((single, place))
     }
 
-    fn word(&mut self) -> Token {
+    fn word(&mut self) -> Token<'a> {
         let rest = self.rest();
         let digits = rest.strip_prefix(b"-").unwrap_or(rest);
         let plain = matches!(rest.first(), Some(b'-' | b'0'..=b'9'));
         let invalid = rest.first() == Some(&b'+')
-            || matches!(digits, [b'0', b'x' | b'X' | b'0'..=b'9', ..])
-            || [&b"inf"[..], b"nan"]
-                .iter()
-                .any(|it| digits.get(..3).is_some_and(|word| word.eq_ignore_ascii_case(it)));
+            || matches!(
+                digits,
+                [b'0', b'x' | b'X' | b'0'..=b'9', ..]
+                    | [b'i' | b'I', b'n' | b'N', b'f' | b'F', ..]
+                    | [b'n' | b'N', b'a' | b'A', b'n' | b'N', ..]
+            );
         let (token, length) = if plain || (invalid && self.settings.decode_invalid) {
             match leading(rest) {
                 _ if invalid && !self.settings.decode_invalid => {
@@ -130,7 +134,7 @@ impl<'a> Parser<'a> {
         token
     }
 
-    fn string(&mut self, place: usize) -> mlua::Result<(Token, usize)> {
+    fn string(&mut self, place: usize) -> mlua::Result<(Token<'a>, usize)> {
         let (lua, meter) = (self.lua, &self.run.meter);
         self.at += 1;
         let mut string = Vec::new();
@@ -142,14 +146,14 @@ impl<'a> Parser<'a> {
             // Without escapes, the string needs no buffer.
             if string.is_empty() && self.rest().starts_with(b"\"") {
                 self.at += 1;
-                return Ok((Token::String(meter.string(lua, plain)?), place));
+                return Ok((Token::String(Cow::Borrowed(plain)), place));
             }
             meter.reserve(lua, &mut string, length + size_of::<char>())?;
             string.extend_from_slice(plain);
             let escaped = match self.rest() {
                 [b'"', ..] => {
                     self.at += 1;
-                    return Ok((Token::String(meter.string(lua, &string)?), place));
+                    return Ok((Token::String(Cow::Owned(string)), place));
                 }
                 [b'\\', b'u', ..] => {
                     let Some((character, length)) = character(self.rest()) else {
@@ -175,65 +179,78 @@ impl<'a> Parser<'a> {
 
     /// Parses the value that begins with `token`. Enclosing arrays and objects are kept on the
     /// heap, so that deep nesting cannot overflow the thread's stack.
-    fn value(&mut self, mut token: (Token, usize)) -> mlua::Result<Value> {
-        let mut around: Vec<OpenContainer> = Vec::new();
+    fn value(&mut self, mut token: (Token<'a>, usize)) -> mlua::Result<Value> {
+        let (lua, meter) = (self.lua, &self.run.meter);
+        let mut around: Vec<OpenContainer<'a>> = Vec::new();
         loop {
-            self.run.meter.charge(self.lua, 2 * VALUE_STEPS)?;
-            let mut value = match token.0 {
-                Token::String(text) => Value::String(text),
-                Token::Number(number) => Value::Number(number),
-                Token::Truth(truth) => Value::Boolean(truth),
-                Token::Null => null(),
+            meter.charge(lua, 2 * VALUE_STEPS)?;
+            let value = match token.0 {
+                Token::String(text) => match around.last() {
+                    Some(open) => open.set(meter, meter.text(&text)).map(|()| None)?,
+                    None => Some(Value::String(meter.string(lua, &text)?)),
+                },
+                Token::Number(number) => Some(Value::Number(number)),
+                Token::Truth(truth) => Some(Value::Boolean(truth)),
+                Token::Null => Some(null()),
                 Token::ObjectBegin | Token::ListBegin => {
                     let is_object = matches!(token.0, Token::ObjectBegin);
-                    let table = self.lua.create_table()?;
+                    let table = lua.create_table()?;
                     self.check_depth(around.len() + 1)?;
                     token = self.next()?;
                     match (is_object, &token.0) {
-                        (true, Token::ObjectEnd) | (false, Token::ListEnd) => Value::Table(table),
+                        (true, Token::ObjectEnd) | (false, Token::ListEnd) => {
+                            Some(Value::Table(table))
+                        }
                         (true, _) => {
-                            let key = self.key(token)?;
-                            around.push(OpenContainer { table, key: Value::String(key) });
+                            around.push(OpenContainer { table, key: self.key(token)? });
                             token = self.next()?;
                             continue;
                         }
                         (false, _) => {
-                            around.push(OpenContainer { table, key: Value::Integer(1) });
+                            around.push(OpenContainer { table, key: Key::Position(1) });
                             continue;
                         }
                     }
                 }
                 _ => return Err(self.unexpected("value", &token)),
             };
-            // Add the value to its container, and close all containers that end here.
-            loop {
-                let Some(OpenContainer { table, key }) = around.last_mut() else {
-                    return Ok(value);
-                };
-                table.raw_set(&*key, value)?;
-                token = self.next()?;
-                match (&*key, &token.0) {
-                    (Value::Integer(position), Token::Comma) => {
-                        *key = Value::Integer(position + 1);
-                        token = self.next()?;
-                        break;
-                    }
-                    (_, Token::Comma) => {
-                        let name = self.next()?;
-                        *key = Value::String(self.key(name)?);
-                        token = self.next()?;
-                        break;
-                    }
-                    (Value::Integer(_), Token::ListEnd) | (Value::String(_), Token::ObjectEnd) => {}
-                    (Value::Integer(_), _) => {
-                        return Err(self.unexpected("comma or array end", &token));
-                    }
-                    _ => return Err(self.unexpected("comma or object end", &token)),
-                }
-                value = Value::Table(table.clone());
-                around.pop();
+            if let Some(whole) = self.add(&mut around, value)? {
+                return Ok(whole);
             }
+            token = self.next()?;
         }
+    }
+
+    /// Adds `value` to its container, unless it is `None` because it is there already. Then closes
+    /// all containers that end here, and returns the outermost value if that is complete.
+    #[inline]
+    fn add(
+        &mut self,
+        around: &mut Vec<OpenContainer<'a>>,
+        mut value: Option<Value>,
+    ) -> mlua::Result<Option<Value>> {
+        while let Some(open) = around.last_mut() {
+            if let Some(value) = &value {
+                open.set(&self.run.meter, value)?;
+            }
+            let token = self.next()?;
+            match (&mut open.key, &token.0) {
+                (Key::Position(position), Token::Comma) => {
+                    *position += 1;
+                    return Ok(None);
+                }
+                (key @ Key::Name(_), Token::Comma) => {
+                    let name = self.next()?;
+                    *key = self.key(name)?;
+                    return Ok(None);
+                }
+                (Key::Position(_), Token::ListEnd) | (Key::Name(_), Token::ObjectEnd) => {}
+                (Key::Position(_), _) => return Err(self.unexpected("comma or array end", &token)),
+                (Key::Name(_), _) => return Err(self.unexpected("comma or object end", &token)),
+            }
+            value = around.pop().map(|closed| Value::Table(closed.table));
+        }
+        Ok(value)
     }
 
     fn check_depth(&self, depth: usize) -> mlua::Result<()> {
@@ -248,21 +265,35 @@ impl<'a> Parser<'a> {
     }
 
     /// Parses an object key and the colon after it.
-    fn key(&mut self, token: (Token, usize)) -> mlua::Result<LuaString> {
+    fn key(&mut self, token: (Token<'a>, usize)) -> mlua::Result<Key<'a>> {
         let (Token::String(name), _) = token else {
             return Err(self.unexpected("object key string", &token));
         };
         match self.next()? {
-            (Token::Colon, _) => Ok(name),
+            (Token::Colon, _) => Ok(Key::Name(name)),
             other => Err(self.unexpected("colon", &other)),
         }
     }
 }
 
 /// An unfinished array or object, and the key of its next value.
-struct OpenContainer {
+struct OpenContainer<'a> {
     table: Table,
-    key: Value,
+    key: Key<'a>,
+}
+
+enum Key<'a> {
+    Position(i64),
+    Name(Cow<'a, [u8]>),
+}
+
+impl OpenContainer<'_> {
+    fn set(&self, meter: &Meter, value: impl IntoLua) -> mlua::Result<()> {
+        match &self.key {
+            Key::Position(position) => self.table.raw_set(*position, value),
+            Key::Name(name) => self.table.raw_set(meter.text(name), value),
+        }
+    }
 }
 
 /// Decodes an escape like `\u00e4` or a surrogate pair. Returns the character and the length of the

@@ -1,23 +1,27 @@
 //! Serializes Lua values as JSON text for `cjson.encode`.
 
-use mlua::{Function, Lua, Table, Value};
+use mlua::{FromLua, Function, Lua, Table, Value};
 use quorate_api::limits::ENTRY_BYTES_MAX;
 
 use super::Cjson;
 use super::settings::{DEPTH_MAX, InvalidNumbers, Settings};
+use crate::arguments::kind;
 use crate::failure::RaisedError;
 use crate::meter::{TABLE_STEPS, VALUE_STEPS};
-use crate::number::general;
+use crate::number::{LUA_PRECISION, general, is_printed_in_full, with_digits};
 use crate::run::RunState;
 
 /// An upper bound for a quoted number or an escape sequence, including the punctuation around it.
 const TOKEN_BYTES_MAX: usize = 64;
 /// The cost of formatting a number with a fraction.
 const FRACTION_STEPS: usize = 500;
+/// The most pairs that are read ahead from all open objects together. Each takes two of mlua's 8000
+/// handles.
+const AHEAD_PAIRS_MAX: usize = 1024;
 
 pub(super) fn encode(lua: &Lua, cjson: &Cjson, value: &Value) -> mlua::Result<Vec<u8>> {
-    let mut text =
-        Encoder { lua, run: &cjson.run, settings: cjson.settings.get(), out: Vec::new() };
+    let settings = cjson.settings.get();
+    let mut text = Encoder { lua, run: &cjson.run, settings, out: Vec::new(), ahead: Vec::new() };
     text.whole(&cjson.next, value.clone())?;
     Ok(text.out)
 }
@@ -27,21 +31,20 @@ struct Encoder<'a> {
     run: &'a RunState,
     settings: Settings,
     out: Vec<u8>,
+    /// The next pairs of the open objects, of which the last is written first. Reading them in one
+    /// pass is several times cheaper than calling Lua's `next` for each.
+    ahead: Vec<(Value, Value)>,
 }
 
 impl Encoder<'_> {
     /// Makes space for `bytes`, and a token after them.
+    #[inline]
     fn reserve(&mut self, bytes: usize) -> mlua::Result<()> {
         self.run.meter.reserve(self.lua, &mut self.out, bytes + TOKEN_BYTES_MAX)
     }
 
     fn refuse(&self, value: &Value, why: &str) -> mlua::Error {
-        let kind = match value {
-            Value::Integer(_) => "number",
-            Value::LightUserData(_) => "userdata",
-            other => other.type_name(),
-        };
-        RaisedError::text(self.lua, format!("Cannot serialise {kind}: {why}"))
+        RaisedError::text(self.lua, format!("Cannot serialise {}: {why}", kind(value)))
     }
 
     /// Encodes `value`. Enclosing arrays and objects are kept on the heap, so that deep nesting
@@ -79,15 +82,37 @@ impl Encoder<'_> {
                 format!("Cannot serialise, excessive nesting ({depth})"),
             ));
         }
-        Ok(match self.length(&table)? {
-            Some(length) if length > 0 => {
-                self.out.push(b'[');
-                OpenTable::List { table, position: 0, length }
+        self.run.meter.charge(self.lua, TABLE_STEPS)?;
+        let start = self.ahead.len();
+        // A table without a first element is probably an object.
+        let is_complete = (table.raw_len() == 0).then(|| self.read_ahead(&table)).transpose()?;
+        let is_object = match self.ahead.get(start) {
+            Some((key, _)) => !key.is_integer(),
+            None => is_complete == Some(true),
+        };
+        if !is_object && let Some(length @ 1..) = self.length(&table)? {
+            self.ahead.truncate(start);
+            self.out.push(b'[');
+            return Ok(OpenTable::List { table, position: 0, length });
+        }
+        let is_complete = is_complete.map_or_else(|| self.read_ahead(&table), Ok)?;
+        self.ahead.get_mut(start..).unwrap_or_default().reverse();
+        self.out.push(b'{');
+        let unread = (!is_complete).then_some(table);
+        Ok(OpenTable::Object { start, unread, key: Value::Nil })
+    }
+
+    /// Appends the first pairs of `table` to `ahead`. Returns whether these are all of its pairs.
+    fn read_ahead(&mut self, table: &Table) -> mlua::Result<bool> {
+        // Leave half of the space to the objects inside this one.
+        let end = self.ahead.len().midpoint(AHEAD_PAIRS_MAX);
+        visit(table, |key, value| {
+            self.run.meter.charge(self.lua, VALUE_STEPS)?;
+            let fits = self.ahead.len() < end;
+            if fits {
+                self.ahead.push((key, value));
             }
-            _ => {
-                self.out.push(b'{');
-                OpenTable::Object { table, key: Value::Nil }
-            }
+            Ok(fits)
         })
     }
 
@@ -102,10 +127,15 @@ impl Encoder<'_> {
                 *position += 1;
                 table.raw_get(*position).map(Some)
             }
-            OpenTable::Object { table, key } => {
+            OpenTable::Object { start, unread, key } => {
                 let is_first = key.is_nil();
+                let read = if self.ahead.len() > *start { self.ahead.pop() } else { None };
                 let value;
-                (*key, value) = next.call::<(Value, Value)>((&*table, &*key))?;
+                (*key, value) = match (read, unread) {
+                    (Some(pair), _) => pair,
+                    (None, Some(table)) => next.call((&*table, &*key))?,
+                    (None, None) => return Ok(None),
+                };
                 if key.is_nil() {
                     return Ok(None);
                 }
@@ -177,11 +207,10 @@ impl Encoder<'_> {
     }
 
     fn number(&mut self, value: &Value) -> mlua::Result<()> {
+        let precision = usize::try_from(self.settings.precision).unwrap_or(LUA_PRECISION);
         let number = match value {
-            Value::Integer(number)
-                if number.unsigned_abs() < 100_000_000_000_000 && self.settings.precision == 14 =>
-            {
-                self.out.extend_from_slice(number.to_string().as_bytes());
+            Value::Integer(number) if is_printed_in_full(*number) && precision == LUA_PRECISION => {
+                with_digits(*number, |digits| self.out.extend_from_slice(digits));
                 return Ok(());
             }
             #[allow(clippy::cast_precision_loss, reason = "it was a double before")]
@@ -196,7 +225,7 @@ impl Encoder<'_> {
             }
             InvalidNumbers::Null if !number.is_finite() => "null".to_owned(),
             InvalidNumbers::Written if number.is_nan() => "nan".to_owned(),
-            _ => general(number, usize::try_from(self.settings.precision).unwrap_or(14)),
+            _ => general(number, precision),
         };
         self.out.extend_from_slice(text.as_bytes());
         Ok(())
@@ -204,14 +233,17 @@ impl Encoder<'_> {
 
     /// The last index of a list; `None` if the table is not a list.
     fn length(&self, table: &Table) -> mlua::Result<Option<u64>> {
-        self.run.meter.charge(self.lua, TABLE_STEPS)?;
         let (mut last, mut items) = (0, 0);
-        for pair in table.pairs::<Value, Value>() {
+        // A value that is read as `bool` needs no handle.
+        let is_list = visit(table, |key, _: bool| {
             self.run.meter.charge(self.lua, VALUE_STEPS)?;
-            let (Value::Integer(key), _) = pair? else { return Ok(None) };
-            let Some(key) = u64::try_from(key).ok().filter(|key| *key > 0) else { return Ok(None) };
+            let Some(key @ 1..) = key.as_u64() else { return Ok(false) };
             last = last.max(key);
             items += 1;
+            Ok(true)
+        })?;
+        if !is_list {
+            return Ok(None);
         }
         let Settings { sparse_ratio: ratio, sparse_safe: safe, sparse_convert, .. } = self.settings;
         if ratio > 0 && last > items * u64::from(ratio) && last > u64::from(safe) {
@@ -227,6 +259,20 @@ impl Encoder<'_> {
     }
 }
 
+/// Calls `visitor` for the pairs of `table` until it returns false. Returns true if it never did.
+fn visit<V: FromLua>(
+    table: &Table,
+    mut visitor: impl FnMut(Value, V) -> mlua::Result<bool>,
+) -> mlua::Result<bool> {
+    let mut is_stopped = false;
+    let visited = table.for_each(|key, value| {
+        is_stopped = !visitor(key, value)?;
+        // Only an error ends mlua's iteration early.
+        if is_stopped { Err(mlua::Error::StackError) } else { Ok(()) }
+    });
+    if is_stopped { Ok(false) } else { visited.map(|()| true) }
+}
+
 /// A table whose encoding is in progress.
 enum OpenTable {
     List {
@@ -234,9 +280,12 @@ enum OpenTable {
         position: u64,
         length: u64,
     },
-    /// An object, with the key that was written last.
     Object {
-        table: Table,
+        /// Where the object's pairs begin in [`Encoder::ahead`].
+        start: usize,
+        /// The table, if it has more pairs than were read ahead.
+        unread: Option<Table>,
+        /// The key that was written last.
         key: Value,
     },
 }

@@ -189,6 +189,24 @@ fn a_pattern_that_never_ends_is_ended() {
 }
 
 #[test]
+fn a_match_that_a_script_does_not_use_costs_little() {
+    let mut machine = Interpreter::new(Limits::default());
+    let script = "return ('b' .. ('a'):rep(10000)):gmatch('a-a-a-a-b')()";
+    let mut host = MockHost { patience: Some(10), ..MockHost::default() };
+    assert_eq!(run(&mut machine, script, &mut host).as_deref(), Ok("\"b\""));
+}
+
+#[test]
+fn arguments_reach_the_host_intact_whatever_their_size() {
+    let mut machine = Interpreter::new(Limits::default());
+    for bytes in [0, 2047, 32_764, 32_765, 100_000] {
+        let script = format!("local s = ('x'):rep({bytes}) return redis.call('echo', s) == s");
+        let reply = run(&mut machine, &script, &mut MockHost::default());
+        assert_eq!(reply.as_deref(), Ok("1"), "{bytes} bytes");
+    }
+}
+
+#[test]
 fn a_library_that_never_ends_is_ended() {
     let mut machine = Interpreter::new(Limits::default());
     let emptied = "local e = {} for i = 1, 1000 do e[i] = i end for i = 1, 1000 do e[i] = nil end
