@@ -13,9 +13,13 @@ use crate::charged::{self, OverflowPolicy};
 use crate::client::Client;
 use crate::dashboard;
 use crate::error::Problem;
+use crate::guard::FETCH_SITE;
 
 /// The content type of a value whose format is unknown.
 pub(crate) const BINARY: &str = "application/octet-stream";
+
+/// The number of headers that most responses stay within, including those that all responses get.
+const USUAL_HEADERS: usize = 12;
 
 /// A status without a body.
 pub(crate) fn empty(status: StatusCode) -> Response {
@@ -32,6 +36,7 @@ pub(crate) fn done() -> Response {
 /// 200 with `body` as `content_type`.
 pub(crate) fn content(content_type: &'static str, body: impl Into<Body>) -> Response {
     let mut response = Response::new(body.into());
+    *response.headers_mut() = HeaderMap::with_capacity(USUAL_HEADERS);
     let content_type = HeaderValue::from_static(content_type);
     response.headers_mut().insert(header::CONTENT_TYPE, content_type);
     response
@@ -48,7 +53,7 @@ pub(crate) fn value(headers: &HeaderMap, bytes: Bytes) -> Response {
 
 /// Like [`value`], for a value that has a `content_type`.
 pub(crate) fn value_as(content_type: &'static str, headers: &HeaderMap, bytes: Bytes) -> Response {
-    if dashboard::is_navigation(headers) && !headers.contains_key("sec-fetch-site") {
+    if dashboard::is_navigation(headers) && !headers.contains_key(FETCH_SITE) {
         return text(bytes);
     }
     content(content_type, bytes)

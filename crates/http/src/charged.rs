@@ -8,6 +8,8 @@ use quorate_api::limits::OUTPUT_BYTES_MAX;
 
 use crate::error::{Problem, ProblemKind};
 
+/// The initial size of a response's buffer, which would otherwise grow several times.
+const FIRST_BYTES: usize = 512;
 /// A longer response is first only measured, and is encoded again once it has been charged.
 const UNCOUNTED_BYTES_MAX: usize = 256 * 1024;
 
@@ -50,7 +52,8 @@ pub(crate) fn encode(
     overflow_policy: OverflowPolicy,
     write: impl Fn(&mut CountingWriter) -> io::Result<()>,
 ) -> Result<Bytes, Problem> {
-    let mut out = CountingWriter { kept: Vec::new(), kept_max: UNCOUNTED_BYTES_MAX, count: 0 };
+    let kept = Vec::with_capacity(FIRST_BYTES);
+    let mut out = CountingWriter { kept, kept_max: UNCOUNTED_BYTES_MAX, count: 0 };
     let written = write(&mut out);
     resize(&mut charge, out.count, overflow_policy)?;
     written.map_err(|_| Problem::unexpected_reply())?;

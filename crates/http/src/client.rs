@@ -2,6 +2,7 @@
 //! of the request's user.
 
 use std::fmt;
+use std::ops::Deref;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
@@ -44,9 +45,25 @@ use quorate_api::{Figures, Histogram};
 /// Requests and responses above this size are decoded and encoded on a worker thread.
 pub(crate) const LARGE_BYTES: usize = 256 * 1024;
 
-/// The handlers' access to the node, and the state that they share.
-#[derive(Clone)]
+/// A handler's access to the node, on behalf of one request.
 pub(crate) struct Client {
+    shared: Arc<SharedState>,
+    peer: Arc<Peer>,
+    caller: Caller,
+    /// The expiry time of the request's session, if it has one.
+    session_end_ms: Option<u64>,
+}
+
+impl Deref for Client {
+    type Target = SharedState;
+
+    fn deref(&self) -> &SharedState {
+        &self.shared
+    }
+}
+
+/// The state that all requests share.
+pub(crate) struct SharedState {
     handle: Handle,
     pipes: Option<mpsc::Sender<Pipe>>,
     pub(crate) outlets: Arc<ProcessChannels>,
@@ -68,13 +85,9 @@ pub(crate) struct Client {
     pub(crate) settings: Arc<OnceLock<mpsc::Sender<crate::settings::SettingsRequest>>>,
     /// The node's default read consistency.
     consistency: Consistency,
-    logins: Arc<Authenticator>,
-    peer: Arc<Peer>,
-    caller: Caller,
+    logins: Authenticator,
     /// Begins and verifies dashboard sessions, if this server supports them.
     pub(crate) sessions: Option<Arc<Sessions>>,
-    /// The expiry time of the request's session, if it has one.
-    session_end_ms: Option<u64>,
     /// The current users. A caller may have lost permissions since its request began.
     users: Option<watch::Receiver<Arc<Users>>>,
 }
@@ -146,7 +159,7 @@ impl Stats {
 impl Client {
     /// Creates the shared client for the node behind `handle`.
     pub(crate) fn new(handle: Handle, options: &Options) -> Self {
-        Self {
+        let shared = Arc::new(SharedState {
             handle,
             pipes: options.pipes.clone(),
             outlets: Arc::default(),
@@ -163,19 +176,17 @@ impl Client {
             txn_limits: options.txn_limits,
             settings: Arc::default(),
             consistency: options.consistency,
-            logins: Arc::new(Authenticator::new(options.password.as_deref(), options.is_unlocked)),
-            peer: Arc::default(),
-            caller: Caller::Free(AclVersion::IMPLIED),
+            logins: Authenticator::new(options.password.as_deref(), options.is_unlocked),
             sessions: Sessions::new(options).map(Arc::new),
-            session_end_ms: None,
             users: options.users.clone(),
-        }
+        });
+        let caller = Caller::Free(AclVersion::IMPLIED);
+        Self { shared, peer: Arc::default(), caller, session_end_ms: None }
     }
 
-    /// Returns a copy of `shared` for a request of `caller`. Permissions are checked if
-    /// `is_limited`.
+    /// Returns a client for a request of `caller`. Permissions are checked if `is_limited`.
     pub(crate) fn opened_for(
-        shared: &Arc<Self>,
+        &self,
         peer: &Arc<Peer>,
         caller: Caller,
         session_end_ms: Option<u64>,
@@ -186,8 +197,8 @@ impl Client {
             Caller::Known(..) if !is_limited => Caller::Free(AclVersion::TRUSTED),
             caller => caller,
         };
-        let peer = Arc::clone(peer);
-        RequestClient(Arc::new(Self { peer, caller, session_end_ms, ..Self::clone(shared) }))
+        let (shared, peer) = (Arc::clone(&self.shared), Arc::clone(peer));
+        RequestClient(Arc::new(Self { shared, peer, caller, session_end_ms }))
     }
 
     /// Returns the name of the request's user.

@@ -1,5 +1,7 @@
 //! Handles `If-Match` and `If-None-Match`, using a key's revision as its strong entity tag.
 
+use std::fmt::NumBuffer;
+
 use axum::http::{HeaderMap, HeaderName, HeaderValue, header};
 
 use crate::error::{Problem, ProblemKind};
@@ -110,7 +112,8 @@ pub(crate) fn freshness(headers: &HeaderMap, current: u64) -> Result<Freshness, 
 
 /// The entity tag of `revision`.
 pub(crate) fn etag(revision: u64) -> HeaderValue {
-    HeaderValue::from_str(&format!("\"{revision}\"")).unwrap_or(HeaderValue::from_static("\"0\""))
+    let tag = ["\"", revision.format_into(&mut NumBuffer::new()), "\""].concat();
+    HeaderValue::try_from(tag).unwrap_or(HeaderValue::from_static("\"0\""))
 }
 
 /// The write's condition was not met. The key is at revision `current` (0: it does not exist).

@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use axum::body::Body;
 use axum::http::Request;
-use hyper::body::Incoming;
+use hyper::body::{Body as _, Incoming};
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
@@ -84,10 +84,14 @@ async fn serve_as(offer: Service, server: Arc<Server>, mut peer: Peer, stream: B
     let io = TokioIo::new(WatchedStream::new(stream, Arc::clone(&progress), disconnect_check));
     let service = service_fn(|request: Request<Incoming>| {
         progress.request_begins();
-        let (server, progress) = (Arc::clone(&server), Arc::clone(&progress));
+        let (server, progress) = (&server, &progress);
+        let request = request.map(|body| {
+            if body.is_end_stream() {
+                return Body::empty();
+            }
+            Body::new(WatchedBody::new(body, Arc::clone(progress)))
+        });
         async move {
-            let request =
-                request.map(|body| Body::new(WatchedBody::new(body, Arc::clone(&progress))));
             let response = match offer {
                 Service::All => server.answer(peer, request).await,
                 Service::Refusal(why) => server.turn_away(peer, request, why).await,

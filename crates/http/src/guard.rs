@@ -6,8 +6,8 @@ mod host;
 mod login;
 mod origin;
 
-use axum::http::header;
 use axum::http::request::Parts;
+use axum::http::{HeaderName, header};
 use quorate_api::acl::{AclVersion, Caller};
 
 use crate::error::{Problem, ProblemKind};
@@ -16,6 +16,9 @@ use crate::options::Options;
 use crate::peer::Peer;
 
 pub(crate) use login::CHALLENGE;
+
+/// The header in which a browser reports which site has caused a request.
+pub(crate) const FETCH_SITE: HeaderName = HeaderName::from_static("sec-fetch-site");
 
 /// The paths that other sites may link to. Their content does not depend on the node's data.
 const LINKED_PATHS: [&str; 3] = ["/", "/docs/HTTP.md", "/openapi.json"];

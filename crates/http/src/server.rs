@@ -1,15 +1,15 @@
 //! Assembles the HTTP server, which passes each request through the guards and then to the router.
 
+mod date;
 pub(crate) mod relay;
 
 use std::fmt;
 use std::sync::{Arc, LazyLock};
-use std::time::{Duration, UNIX_EPOCH};
 
 use axum::Router;
 use axum::body::Body;
 use axum::http::request::Parts;
-use axum::http::{HeaderMap, HeaderName, HeaderValue, Request, StatusCode, header};
+use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, Request, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use quorate_api::acl::{AclVersion, Caller};
 use quorate_api::audit::Record;
@@ -21,7 +21,8 @@ use tokio::sync::mpsc;
 use tower::ServiceExt;
 use tracing::Instrument;
 
-use crate::client::Client;
+use self::date::DateHeader;
+use crate::client::{Client, RequestClient};
 use crate::connection::{Refusal, TimeLimits};
 use crate::dialect::{hraftd, huffleraft, raftkv};
 use crate::error::{Problem, ProblemKind};
@@ -43,6 +44,7 @@ const DENIALS_MAX: usize = 128;
 pub struct Server {
     pub(crate) guard: Guard,
     router: Router,
+    date: DateHeader,
     mount: Option<Mount>,
     pub(crate) client: Arc<Client>,
     pub(crate) buffers: Pool,
@@ -68,6 +70,7 @@ impl Server {
         Self {
             guard,
             router,
+            date: DateHeader::default(),
             mount: options.mount,
             client,
             buffers: options.buffers,
@@ -157,7 +160,7 @@ impl Server {
             ("/health", Some(mount)) => mount.answer(peer, (head, Body::empty())).await,
             (path, _) if path == "/metrics" || health::is_asked(path) => {
                 let anybody = Caller::Free(AclVersion::TRUSTED);
-                let client = Client::opened_for(&self.client, peer, anybody, None, false);
+                let client = self.client.opened_for(peer, anybody, None, false);
                 head.extensions.insert(client);
                 head.extensions.insert(health::Probe);
                 let routing = self.router.clone().oneshot(Request::from_parts(head, Body::empty()));
@@ -181,7 +184,7 @@ impl Server {
             headers.remove(header::CONTENT_LENGTH);
         }
         protect(headers);
-        if let Some(date) = self.time.as_ref().and_then(|time| date(time.clock.wall_ms())) {
+        if let Some(date) = self.time.as_ref().and_then(|time| self.date.at(time.clock.wall_ms())) {
             headers.insert(header::DATE, date);
         }
         self.client.stats.count(response.status());
@@ -228,11 +231,11 @@ impl Server {
         let is_stranger = probe.is_some() || self.guard.is_stranger(&head, &checked);
         let response = challenge.apply(match checked {
             Ok(caller) => {
-                self.prepare(peer, &mut head, caller);
+                let client = self.client_for(peer, &head, caller);
                 if let Some(probe) = probe {
                     head.extensions.insert(probe);
                 }
-                self.route(Request::from_parts(head, body)).await
+                self.route(peer, client, Request::from_parts(head, body)).await
             }
             Err(problem) => problem.into_response(),
         });
@@ -248,9 +251,9 @@ impl Server {
     ) -> Response {
         let mut response = match self.check_session(peer, &mut head, proof).await {
             Ok(caller) => {
-                let client = self.prepare(peer, &mut head, caller);
-                let routing = self.route(Request::from_parts(head, body));
-                first(routing, session::interrupt(&client, peer)).await
+                let client = self.client_for(peer, &head, caller);
+                let routing = self.route(peer, client.clone(), Request::from_parts(head, body));
+                first(routing, session::interrupt(&client.0, peer)).await
             }
             Err(problem) => closing(problem.into_response()),
         };
@@ -260,27 +263,50 @@ impl Server {
         Challenge::Session.apply(response)
     }
 
-    /// Adds the extensions that the request's handler needs, and returns the handler's client.
-    fn prepare(&self, peer: &Arc<Peer>, head: &mut Parts, caller: Caller) -> Arc<Client> {
-        let path = head.uri.path();
+    /// Returns the client through which the request's handler acts as `caller`.
+    fn client_for(&self, peer: &Arc<Peer>, head: &Parts, caller: Caller) -> RequestClient {
         // Health checks need no permissions.
-        let is_limited = !health::is_asked(path);
+        let is_limited = !health::is_asked(head.uri.path());
         let end_ms = head.extensions.get::<Session>().map(|session| session.end_ms);
-        let client = Client::opened_for(&self.client, peer, caller, end_ms, is_limited);
-        head.extensions.insert(client.clone());
+        self.client.opened_for(peer, caller, end_ms, is_limited)
+    }
+
+    /// Passes the request to its handler. The most frequent requests bypass the router, which costs
+    /// twice as much as reading a key. They are boxed, so that each future has only its own size.
+    async fn route(
+        &self,
+        peer: &Arc<Peer>,
+        client: RequestClient,
+        mut request: Request<Body>,
+    ) -> Response {
+        let path = request.uri().path();
+        let has_key = |prefix: &str| path.len() > prefix.len() && path.starts_with(prefix);
+        let answer = match *request.method() {
+            Method::GET if has_key(v1::PREFIX) => Box::pin(v1::read(client, request)).await,
+            Method::PUT if has_key(v1::PREFIX) => Box::pin(v1::put(client, request)).await,
+            Method::GET if has_key(hraftd::PREFIX) => Box::pin(hraftd::read(client, request)).await,
+            Method::POST if path == hraftd::PATH => Box::pin(hraftd::set(client, request)).await,
+            _ => {
+                self.add_extensions(peer, client, &mut request);
+                let routing = self.router.clone().oneshot(request);
+                Ok(routing.await.unwrap_or_else(|never| match never {}))
+            }
+        };
+        answer.unwrap_or_else(IntoResponse::into_response)
+    }
+
+    /// Adds the extensions that the router's handler for `request` needs.
+    fn add_extensions(&self, peer: &Arc<Peer>, client: RequestClient, request: &mut Request<Body>) {
+        request.extensions_mut().insert(client);
+        let path = request.uri().path();
         if [commands::PATH, plan::PATH, doctor::PATH, backup::TICKET_PATH].contains(&path)
             || path.starts_with(versioned::PREFIX)
         {
-            head.extensions.insert(Arc::clone(peer));
+            request.extensions_mut().insert(Arc::clone(peer));
         } else if path.starts_with(relay::PREFIX) {
-            head.extensions.insert(Arc::clone(peer));
-            head.extensions.insert(self.router.clone());
+            request.extensions_mut().insert(Arc::clone(peer));
+            request.extensions_mut().insert(self.router.clone());
         }
-        client.0
-    }
-
-    async fn route(&self, request: Request<Body>) -> Response {
-        self.router.clone().oneshot(request).await.unwrap_or_else(|never| match never {})
     }
 }
 
@@ -301,14 +327,6 @@ pub(crate) fn protect(headers: &mut HeaderMap) {
     for (name, value) in &*HEADERS {
         headers.entry(name).or_insert_with(|| value.clone());
     }
-}
-
-/// The `Date` header of an answer at `wall_ms`; `None` when the clock's year does not have four
-/// digits.
-fn date(wall_ms: u64) -> Option<HeaderValue> {
-    let at = UNIX_EPOCH.checked_add(Duration::from_millis(wall_ms))?;
-    let year_10000 = UNIX_EPOCH.checked_add(Duration::from_secs(253_402_300_800))?;
-    (at < year_10000).then(|| HeaderValue::try_from(httpdate::fmt_http_date(at)).ok())?
 }
 
 fn routes() -> Router<Arc<Client>> {

@@ -23,12 +23,16 @@ pub(crate) fn routes() -> Router<Arc<Client>> {
     Router::new().route("/v1/kv/{*key}", get(read).put(put).delete(delete))
 }
 
-const PREFIX: &str = "/v1/kv/";
+/// The part of the path before the key.
+pub(crate) const PREFIX: &str = "/v1/kv/";
 
 /// The header with the key's expiry time, in Unix milliseconds.
 const EXPIRES_AT: HeaderName = HeaderName::from_static("quorate-expires-at-ms");
 
-async fn read(RequestClient(client): RequestClient, request: Request) -> Result<Response, Problem> {
+pub(crate) async fn read(
+    RequestClient(client): RequestClient,
+    request: Request,
+) -> Result<Response, Problem> {
     let (head, _) = request.into_parts();
     let key = path::rest(&head.uri, PREFIX)?;
     let consistency = query::consistency(&head.uri)?;
@@ -64,7 +68,10 @@ async fn read(RequestClient(client): RequestClient, request: Request) -> Result<
     Ok(response)
 }
 
-async fn put(RequestClient(client): RequestClient, request: Request) -> Result<Response, Problem> {
+pub(crate) async fn put(
+    RequestClient(client): RequestClient,
+    request: Request,
+) -> Result<Response, Problem> {
     let (head, body) = request.into_parts();
     let key = path::rest(&head.uri, PREFIX)?;
     let ttl_ms = query::ttl_ms(&head.uri)?.unwrap_or(0).to_string();

@@ -21,7 +21,7 @@ use crate::{answer, idempotency, json, member, path, query};
 /// Returns the routes of hraftd's API.
 pub(crate) fn routes() -> Router<Arc<Client>> {
     Router::new()
-        .route("/key", post(set))
+        .route(PATH, post(set))
         .route("/key/{*key}", get(read).delete(delete))
         .route("/join", post(join))
         .route("/leave", post(leave))
@@ -29,11 +29,19 @@ pub(crate) fn routes() -> Router<Arc<Client>> {
         .route("/xdr/log/{index}", get(log_entry))
 }
 
+/// The path to which pairs are posted.
+pub(crate) const PATH: &str = "/key";
+/// The part of a path before the key.
+pub(crate) const PREFIX: &str = "/key/";
+
 const PAIRS: &str = r#"an object of strings, like {"key":"value"}"#;
 const JOIN: &str = r#"{"addr":"host:port","id":"name"}, where id is optional"#;
 const LEAVE: &str = r#"{"addr":"host:port"}"#;
 
-async fn set(RequestClient(client): RequestClient, request: Request) -> Result<Response, Problem> {
+pub(crate) async fn set(
+    RequestClient(client): RequestClient,
+    request: Request,
+) -> Result<Response, Problem> {
     let (head, body) = request.into_parts();
     query::none(&head.uri)?;
     let idempotency = idempotency::of(&head.headers)?;
@@ -53,8 +61,12 @@ fn mset(held: &ChargedBody) -> Result<Option<OwnedCall>, Problem> {
     (!pairs.is_empty()).then(|| command(std::iter::once("MSET").chain(arguments))).transpose()
 }
 
-async fn read(RequestClient(client): RequestClient, uri: Uri) -> Result<Response, Problem> {
-    let key = path::text(path::segment(&uri, "/key/")?)?;
+pub(crate) async fn read(
+    RequestClient(client): RequestClient,
+    request: Request,
+) -> Result<Response, Problem> {
+    let uri = request.into_parts().0.uri;
+    let key = path::text(path::segment(&uri, PREFIX)?)?;
     let shape = |key, value| std::collections::BTreeMap::from([(key, value)]);
     super::get(&client, key, query::loose_consistency(&uri)?, shape).await
 }
@@ -65,7 +77,7 @@ async fn delete(
 ) -> Result<Response, Problem> {
     let (head, _) = request.into_parts();
     query::none(&head.uri)?;
-    let key = path::segment(&head.uri, "/key/")?;
+    let key = path::segment(&head.uri, PREFIX)?;
     client.write([b"DEL", key.as_slice()], idempotency::of(&head.headers)?).await?;
     Ok(answer::done())
 }

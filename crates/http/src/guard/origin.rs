@@ -30,7 +30,7 @@ pub(super) fn check(headers: &HeaderMap, authority: Option<&Authority>) -> Resul
 /// # Errors
 /// The browser says that the request comes from a page of another site.
 pub(super) fn check_site(headers: &HeaderMap) -> Result<(), Problem> {
-    let mut sites = headers.get_all("sec-fetch-site").iter();
+    let mut sites = headers.get_all(super::FETCH_SITE).iter();
     let is_own = sites.all(|site| matches!(site.as_bytes(), b"same-origin" | b"none"));
     is_own.then_some(()).ok_or_else(refused)
 }
