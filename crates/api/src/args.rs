@@ -131,7 +131,11 @@ impl ArgsBuilder {
 
 impl From<Args<'_>> for OwnedArgs {
     fn from(args: Args<'_>) -> Self {
-        Self::new(args.iter_from(0))
+        // With exact capacities, the buffers neither grow nor need to shrink.
+        let bytes = Vec::with_capacity(args.payload_bytes());
+        let mut builder = ArgsBuilder { bytes, spans: Vec::with_capacity(args.len()) };
+        args.iter_from(0).for_each(|part| builder.push(part));
+        builder.finish()
     }
 }
 
