@@ -49,7 +49,7 @@ impl<'a> CommandBuilder<'a> {
                 let name = command::spec(CommandId::RestorePiece).name.as_bytes();
                 let has_begun = std::mem::replace(&mut self.has_begun, true);
                 let mode: &[u8] = if has_begun { b"APPEND" } else { b"REPLACE" };
-                let mut line = ArgBuffer::default();
+                let mut line = ArgBuffer::new();
                 let head = [name, self.key, deadline.unwrap_or(b"0"), mode];
                 head.iter().for_each(|word| line.put(word));
                 words::of(std::slice::from_ref(piece), &mut |word| line.put(word));
@@ -67,7 +67,6 @@ fn within(what: &'static str, bytes: usize, bytes_max: usize) -> Result<(), Caus
 }
 
 /// A buffer for the arguments of a command that is being built.
-#[derive(Default)]
 struct ArgBuffer {
     bytes: Vec<u8>,
     spans: Vec<Span>,
@@ -75,6 +74,11 @@ struct ArgBuffer {
 }
 
 impl ArgBuffer {
+    /// Creates a buffer in which a small collection fits without growing.
+    fn new() -> Self {
+        Self { bytes: Vec::with_capacity(1024), spans: Vec::with_capacity(64), longest: 0 }
+    }
+
     fn put(&mut self, word: &[u8]) {
         let at = |bytes: &[u8]| u32::try_from(bytes.len()).unwrap_or(u32::MAX);
         let start = at(&self.bytes);

@@ -1,7 +1,7 @@
 //! Implements a blocking Redis protocol connection to a Quorate node or a Redis server.
 
-use std::fmt;
-use std::io::{self, Write as _};
+use std::fmt::{self, NumBuffer};
+use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -314,7 +314,10 @@ pub fn field<'a>(map: &'a Value, name: &str) -> &'a Value {
 
 /// Appends the RESP header of an array or a bulk string.
 pub fn put_header(out: &mut Vec<u8>, kind: char, count: usize) {
-    write!(out, "{kind}{count}\r\n").expect("a vector takes all bytes");
+    // `write!` would cost more than copying most arguments.
+    out.extend_from_slice(kind.encode_utf8(&mut [0; 4]).as_bytes());
+    out.extend_from_slice(count.format_into(&mut NumBuffer::new()).as_bytes());
+    out.extend_from_slice(b"\r\n");
 }
 
 /// Appends one argument.

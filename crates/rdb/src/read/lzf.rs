@@ -5,15 +5,19 @@
 //! nnnooooo [mmmmmmmm] oooooooo  n + 2 bytes are those that came o + 1 bytes before; m is there, and added to n, if n is 7
 //! ```
 
+/// The most output per input byte: a back-reference of 3 bytes repeats up to 264.
+const EXPANSION_MAX: usize = 88;
+
 /// Unpacks `packed`; `None` unless the result has `length` bytes.
 pub(super) fn unpacked(mut packed: &[u8], length: usize) -> Option<Vec<u8>> {
-    let mut all: Vec<u8> = Vec::new();
+    // `length` may be damaged, so it is trusted only as far as the input can expand.
+    let mut all = Vec::with_capacity(length.min(packed.len().saturating_mul(EXPANSION_MAX)));
     while let Some((&first, rest)) = packed.split_first() {
         packed = rest;
         let count = usize::from(first >> 5);
         if count == 0 {
             let (plain, rest) = packed.split_at_checked(usize::from(first) + 1)?;
-            all.extend(plain);
+            all.extend_from_slice(plain);
             packed = rest;
         } else {
             let more = if count == 7 { next(&mut packed)? } else { 0 };
