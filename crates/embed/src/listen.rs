@@ -141,22 +141,24 @@ async fn serve(
     };
     let Some((Some(Some(client)), _place)) = opened else { return };
     if client.protocol == Protocol::Peer {
-        if let Some(stream) = serve_peer(&env, &protocol_servers.member, client.stream).await {
+        // Box this future too. It is three times as large as that of a Redis connection.
+        let peer = Box::pin(serve_peer(&env, &protocol_servers.member, client.stream));
+        if let Some(stream) = peer.await {
             let serving = timeout(&env, GOODBYE_TIME, protocol_servers.http.serve_relayed(stream));
             throttle.pace(Box::pin(serving).as_mut()).await;
         }
         return;
     }
-    throttle.pace(pin!(serve_client(env, client, protocol_servers))).await;
+    throttle.pace(pin!(serve_client(&env, client, &protocol_servers))).await;
 }
 
-async fn serve_client(env: Env, client: DetectedStream, protocol_servers: ProtocolServers) {
+async fn serve_client(env: &Env, client: DetectedStream, protocol_servers: &ProtocolServers) {
     let DetectedStream { protocol, is_http2, stream } = client;
     if protocol_servers.member.node().is_none() || protocol_servers.member.is_held() {
-        timeout(&env, START_TIME, protocol_servers.member.admits_clients()).await;
+        timeout(env, START_TIME, protocol_servers.member.admits_clients()).await;
     }
     if protocol_servers.is_for_probes {
-        Box::pin(timeout(&env, GOODBYE_TIME, serve_probe(protocol_servers, stream))).await;
+        Box::pin(timeout(env, GOODBYE_TIME, serve_probe(protocol_servers.clone(), stream))).await;
         return;
     }
     if protocol == Protocol::Resp {
@@ -164,19 +166,20 @@ async fn serve_client(env: Env, client: DetectedStream, protocol_servers: Protoc
         // Redis connections to other threads instead (see `front_threads.rs`).
         let has_shards = protocol_servers.member.machine().is_some();
         let stream = if has_shards { stream } else { protocol_servers.io_threads.take(stream) };
-        return quorate_resp::serve(protocol_servers.resp, stream).await;
+        return quorate_resp::serve(Rc::clone(&protocol_servers.resp), stream).await;
     }
     if protocol_servers.member.is_loading() && !is_http2 {
-        let refusing = quorate_http::turn_away(protocol_servers.http, stream, Refusal::Loading);
-        Box::pin(timeout(&env, GOODBYE_TIME, refusing)).await;
+        let refusing =
+            quorate_http::turn_away(Arc::clone(&protocol_servers.http), stream, Refusal::Loading);
+        Box::pin(timeout(env, GOODBYE_TIME, refusing)).await;
         return;
     }
-    let open = protocol_servers.http_open;
+    let open = &protocol_servers.http_open;
     open.set(open.get() + 1);
     if is_http2 {
-        Box::pin(quorate_etcd::serve(protocol_servers.etcd, stream)).await;
+        Box::pin(quorate_etcd::serve(Rc::clone(&protocol_servers.etcd), stream)).await;
     } else {
-        quorate_http::serve(protocol_servers.http, stream).await;
+        quorate_http::serve(Arc::clone(&protocol_servers.http), stream).await;
     }
     open.set(open.get() - 1);
 }
