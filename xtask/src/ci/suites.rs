@@ -114,6 +114,8 @@ pub(super) const SUITES: &[Suite] = &[
     test("month", Full, Lines(&["tests/month/run --jumps 8 --max-memory 64"])),
     test("bench", Full, Lines(&[
         "cargo test --manifest-path bench/Cargo.toml --target-dir target/bench --locked",
+        "cargo build --quiet --example library_load",
+        "bench/breadth/run BINARY --smoke --library target/debug/examples/library_load",
     ])).variable("QUORATE", "BINARY"),
     test("release", Full, Lines(&["packaging/release/test BINARY"])),
     test("deb", Full, Lines(&["packaging/deb/test BINARY"])),

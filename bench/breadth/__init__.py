@@ -1,0 +1,1 @@
+"""Compares the cost of every data command and interface with that of a durable peer. bench/README.md describes the method."""
