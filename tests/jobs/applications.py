@@ -9,10 +9,10 @@ from pathlib import Path
 
 from kit.application import Application
 from kit.errors import Dead, Failed
+from kit.faults import frozen
 from kit.missing_jobs import REORDERING_SECONDS_MAX, MissingJob, Verdict, drain
 from kit.process import clock
 
-from .faults import frozen
 from .targets import Quorate, SingleValkey, Target, ValkeyWithSentinel
 
 NAMES = ["Sidekiq", "Celery", "RQ", "BullMQ"]

@@ -4,11 +4,10 @@ from typing import Any
 
 from kit.cluster import Cluster
 from kit.commands import output_of
+from kit.faults import mark_connections, own_group
 from kit.http import http_
 from kit.node import Node
 from kit.polling import until
-
-from .faults import mark_connections, own_group
 
 # This hash tag has slot 3300, which the first of two shards owns.
 TAG = "{b}"

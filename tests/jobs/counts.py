@@ -7,11 +7,11 @@ import time
 from collections.abc import Callable, Iterator, Sequence
 
 from kit.errors import Failed
+from kit.faults import frozen, partitioned
 from kit.node import Node
 from kit.resp import ReplyError, Resp
 
 from .cluster import QueueCluster
-from .faults import frozen, partitioned
 from .queues import Queue, Worker
 from .tries import RoleChanged, Tries, execute, push
 

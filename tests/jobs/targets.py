@@ -8,13 +8,13 @@ from pathlib import Path
 from typing import Any
 
 from kit.errors import Failed
+from kit.faults import dropping, mark_connections, own_group, partitioned
 from kit.folders import home
 from kit.http import http_
 from kit.node import Node
 from kit.polling import until
 
 from .cluster import QueueCluster
-from .faults import dropping, mark_connections, own_group, partitioned
 
 MASTER_NAME = "jobs"
 # With Sentinel's default of 30 seconds, none of the faults would cause a failover.

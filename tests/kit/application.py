@@ -7,6 +7,7 @@ import signal
 import subprocess
 import threading
 import time
+from collections.abc import Sequence
 from pathlib import Path
 
 from .packages import INSTALLED, install_node_packages, install_python_packages
@@ -28,11 +29,13 @@ def install_packages() -> None:
 
 
 class Application:
-    """The programs print `sent N` for an acknowledged job, and `done N` for an executed job. N is the job's creation time in milliseconds."""
+    """The programs print `sent N` for an acknowledged job, and `done N` for an executed job. N is the job's creation time in milliseconds.
 
-    def __init__(self, name: str, folder: str, sentinels: str = "") -> None:
+    An application that is not in `KEYS` needs a `command`, and uses database 0."""
+
+    def __init__(self, name: str, folder: str, sentinels: str = "", command: Sequence[str | Path] = ()) -> None:
         self.name = name
-        self.database = KEYS[name][0]
+        self.database = 0 if command else KEYS[name][0]
         self.sentinels = sentinels
         self.log = Path(folder, f"{name}.log")
         self.log.touch()
@@ -42,7 +45,9 @@ class Application:
         # For each event, the time at which it first happened to each job.
         self.jobs: dict[str, dict[int, float]] = {"sent": {}, "done": {}}
         self.command: list[str | Path]
-        if name == "bullmq":
+        if command:
+            self.command = list(command)
+        elif name == "bullmq":
             self.command = ["node", PROGRAMS / "bullmq.js"]
         elif name == "sidekiq":
             self.command = ["ruby", PROGRAMS / "sidekiq_jobs.rb"]

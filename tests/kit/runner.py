@@ -12,6 +12,8 @@ from .etcd import EtcdCluster
 from .folders import Folder, print_logs
 from .network import can_isolate, run_isolated
 
+ENGINES = ["memory", "disk"]
+
 
 def inside(name: str, work: Path, binary: str | None, engine: str) -> int:
     module = importlib.import_module(f"with_{name}")
@@ -44,8 +46,8 @@ def main(script: Path) -> int:
     names = sorted(path.stem.removeprefix("with_") for path in script.parent.glob("with_*.py"))
     parser = argparse.ArgumentParser(prog=f"tests/{script.parent.name}/run")
     parser.add_argument("--only", default=",".join(names), help=f"of {', '.join(names)}")
-    parser.add_argument("--engine", choices=["memory", "disk"], help="default: both")
-    parser.add_argument("--against-etcd", "--control", action="store_true", help="runs them on etcd or Redis instead, to check what they expect")
+    parser.add_argument("--engine", choices=ENGINES, help="default: both, unless the engine is irrelevant")
+    parser.add_argument("--against-etcd", "--control", action="store_true", help="runs them on etcd, Redis or Valkey, to check what they expect")
     parser.add_argument("--keep", metavar="DIR", help="keeps data and logs there, even after a success")
     parser.add_argument("--inside", type=Path, help=argparse.SUPPRESS)
     options = parser.parse_args()
@@ -59,6 +61,11 @@ def main(script: Path) -> int:
     if not can_isolate():
         print("skipped: this user can't make a network namespace")
         return SKIPPED
-    engines = [options.engine] if options.engine else ["memory", "disk"] if binary else ["memory"]
-    codes = {outside(script, name, engine, options.keep) for name in options.only.split(",") for engine in engines}
+
+    def engines(name: str) -> list[str]:
+        if options.engine:
+            return [options.engine]
+        return getattr(importlib.import_module(f"with_{name}"), "ENGINES", ENGINES) if binary else ["memory"]
+
+    codes = {outside(script, name, engine, options.keep) for name in options.only.split(",") for engine in engines(name)}
     return 1 if codes - {0, SKIPPED} else max(codes)

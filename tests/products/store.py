@@ -50,11 +50,13 @@ class Store(EtcdCluster):
 class RedisStore(Store):
     """Quorate if there is a `binary`, or else one Redis server that syncs every write and is restarted instead of a failover."""
 
+    CONTROL = "redis-server", "Debian's redis-server"
+
     def __init__(self, work: Path, binary: str | None, *arguments: Any, **options: Any) -> None:
         if binary:
             super().__init__(work, binary, *arguments, **options)
             return
-        Cluster.__init__(self, program("redis-server", "Debian's redis-server"), folder=work)
+        Cluster.__init__(self, program(*self.CONTROL), folder=work)
         self.is_control = True
         self.work = work
         self.port = 6379

@@ -93,6 +93,10 @@ pub(super) const INSTRUCTION_BASELINE: Requirement = Requirement {
     advice: "the baseline is for another compiler or architecture: \
              cargo xtask instructions --record",
 };
+pub(super) const LARAVEL: Requirement = Requirement {
+    probe: Probe::Function(|| has_debian_file("usr/share/php/Illuminate/autoload.php")),
+    advice: "no Laravel: .ci/run install --full",
+};
 pub(super) const LAST_RELEASE: Requirement = Requirement {
     probe: Probe::Function(|| Ok(release::is_available())),
     advice: "the last release is not in this clone: run `git fetch --unshallow`",
@@ -105,6 +109,10 @@ pub(super) const PERF: Requirement = Requirement::command(
     "perf stat -e raw_syscalls:sys_enter true",
     "perf cannot count system calls: apt install linux-perf, and run as root",
 );
+pub(super) const POSTGRESQL: Requirement = Requirement {
+    probe: Probe::Function(|| has_debian_file("usr/bin/pg_ctlcluster")),
+    advice: "no PostgreSQL: .ci/run install --full",
+};
 pub(super) const PYTHON: Requirement =
     Requirement::command("python3 --version", "no Python: apt install python3");
 pub(super) const PYTHON_ETCD3: Requirement = Requirement::command(
@@ -125,6 +133,10 @@ pub(super) const SHELLCHECK: Requirement =
     Requirement::command("shellcheck --version", "no shellcheck: apt install shellcheck");
 pub(super) const SIDEKIQ: Requirement =
     Requirement::command("ruby -rsidekiq -e exit", "no Sidekiq: .ci/run install --full");
+pub(super) const SYNAPSE: Requirement = Requirement {
+    probe: Probe::Function(|| reference_succeeds("synapse-python", &["-c", "import synapse"])),
+    advice: "no Synapse: .ci/run install --full",
+};
 pub(super) const VALGRIND: Requirement =
     Requirement::command("valgrind --version", "no valgrind: apt install valgrind");
 pub(super) const VINEYARD: Requirement = Requirement {

@@ -133,7 +133,7 @@ pub(super) const SUITES: &[Suite] = &[
         .requires(&[needs::PYTHON, needs::LAST_RELEASE]),
     test("products", Full, Lines(&["tests/products/run"])).requires(&[
         needs::PYTHON, needs::COREDNS, needs::DOCKER_REGISTRY, needs::ICINGA, needs::RSPAMD,
-        needs::VINEYARD,
+        needs::VINEYARD, needs::SYNAPSE, needs::POSTGRESQL, needs::LARAVEL, needs::FIREWALL,
     ]),
 
     test("prove", Release, Lines(&["python3 -B tests/release/prove.py BINARY"]))

@@ -1,4 +1,4 @@
-"""Freezes and partitions server processes. The firewall rules apply only to the network namespace of one case."""
+"""Freezes and partitions server processes. The firewall rules apply only to the network namespace of the caller."""
 
 import contextlib
 import os
@@ -6,7 +6,7 @@ import signal
 import subprocess
 from collections.abc import Iterator, Sequence
 
-from kit.node import Node
+from .node import Node
 
 
 def own_group(node: Node) -> list[str]:
