@@ -59,6 +59,8 @@ class Session:
                 raise Failed("the leader changed")
             return figures
         except FAILURES as error:
+            for servers in self.running.values():
+                servers.folder.keep = True
             self.stop()
             return error
 
