@@ -18,6 +18,9 @@ use crate::context::applying::WriteContext;
 use crate::context::number;
 use crate::context::stop::{EarlyExit, Outcome};
 
+/// From this cluster format on, STREAM.RETURN never sets the highest sequence number by itself.
+const RETURN_FORMAT: u64 = 7;
+
 /// The ID argument with which XREADGROUP requests new entries.
 const NEW: &[u8] = b">";
 
@@ -231,13 +234,27 @@ pub(super) fn return_entries(on: &mut WriteContext<'_>, args: Args<'_>) -> Outco
             sharing.forget(on, id, pending)?;
         }
     }
-    sharing.group.last = range.first.previous().unwrap_or(StreamId::MIN);
+    sharing.group.last = position_before(on, &stream, range.first)?;
     sharing.group.read = sharing.group.read.and_then(|read| read.checked_sub(entries));
     sharing.close(on)?;
     // Rewriting the key's record wakes the clients that are blocked on this group.
     stream.change();
     stream.close(on)?;
     Ok(count(entries))
+}
+
+/// Returns a last-delivered ID with which a group next reads the entry `first`.
+fn position_before(
+    on: &WriteContext<'_>,
+    stream: &StreamEditor<'_>,
+    first: StreamId,
+) -> Result<StreamId, EngineError> {
+    let previous = first.previous().unwrap_or(StreamId::MIN);
+    // The sequence number before 0 exceeds a signed integer, which clients such as Jedis parse.
+    if first.seq > 0 || on.store.format() < RETURN_FORMAT {
+        return Ok(previous);
+    }
+    stream.view(on).last_in(Range { first: StreamId::MIN, last: previous })
 }
 
 /// XACK key group id [id ...].

@@ -581,3 +581,29 @@ fn a_released_entry_has_no_idle_time_and_its_delivery_count_saturates() {
         ],
     );
 }
+
+#[test]
+fn a_returned_entry_leaves_a_last_id_that_fits_signed_integers() {
+    for (format, removal, last, lag) in [
+        (7, "XLEN s", "2-5", "1"),
+        // The deletion has made the lag unknown, even before the read.
+        (7, "XDEL s 2-5", "1-0", "nil"),
+        (7, "XTRIM s MAXLEN 1", "0-0", "1"),
+        (6, "XLEN s", "8-18446744073709551615", "1"),
+    ] {
+        let mut play = TestKeyspace::in_format(format);
+        for id in ["1-0", "2-5", "9-0"] {
+            play.say(&format!("XADD s {id} f v"));
+        }
+        let read = "XREADGROUP GROUP g c STREAMS s >";
+        for line in ["XGROUP CREATE s g 2-5 ENTRIESREAD 2", removal] {
+            play.say(line);
+        }
+        let delivered = play.say(read);
+        assert_eq!(play.say("STREAM.RETURN s 9-0 9-0 1 g c ACK"), "1");
+        let group = play.say("XINFO GROUPS s");
+        let end = format!(r#""last-delivered-id" "{last}" "entries-read" 2 "lag" {lag}}}]"#);
+        assert!(group.ends_with(&end), "{removal}: {group}");
+        assert_eq!(play.say(read), delivered, "{removal}");
+    }
+}

@@ -184,8 +184,13 @@ impl<'a> View<'a> {
 
     /// The ID of the last entry; the lowest ID if there is none.
     pub(super) fn last(&self) -> Result<StreamId, EngineError> {
+        self.last_in(Range::ALL)
+    }
+
+    /// The ID of the last entry in `range`; the lowest ID if there is none.
+    pub(super) fn last_in(&self, range: Range) -> Result<StreamId, EngineError> {
         let mut last = StreamId::MIN;
-        self.visit(Range::ALL, Order::Backwards, &mut |id, _| {
+        self.visit(range, Order::Backwards, &mut |id, _| {
             last = id;
             ControlFlow::Break(())
         })?;
