@@ -30,6 +30,7 @@ use quorate_api::{Args, CommandId as Id, Reply};
 pub use self::drop_step::DropStep;
 pub use self::indexing::IndexingLimits;
 pub(crate) use self::indexing::{has_work, update};
+pub(crate) use self::listing::postings_bytes;
 pub use self::query::search_timeout;
 use crate::context::applying::WriteContext;
 use crate::context::reading::ReadContext;

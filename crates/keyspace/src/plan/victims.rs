@@ -18,6 +18,7 @@ use crate::keyspace::frozen::FrozenView;
 use crate::layout::record::Record;
 use crate::layout::space;
 use crate::plan::victims::candidates::{Candidates, Fraction, SampledKeys, next_to_expire};
+use crate::search::postings_bytes;
 use crate::store::chance::SplitMix;
 use crate::store::eviction::Eviction;
 use crate::store::usage::KeyHash;
@@ -26,6 +27,10 @@ use crate::store::usage::KeyHash;
 /// fit into one small log entry.
 const VICTIMS_MAX: u64 = 4096;
 const NAMES_BYTES_MAX: usize = 512 * 1024;
+/// Small data sets evict one key per this many bytes at once, but at least [`VICTIMS_MIN`]. While
+/// the entry is applied, each victim costs a copy of two tree leaves, which is about 5 KB.
+const DATA_BYTES_PER_VICTIM: u64 = 128 * 1024;
+const VICTIMS_MIN: u64 = 1024;
 /// The smallest sample. Otherwise a sample has `maxmemory-samples` keys for each victim needed.
 const SAMPLES_MIN: u64 = 128;
 /// A sample ends when the records that were read for it have this size.
@@ -49,7 +54,8 @@ impl FrozenView {
     pub fn victims(&self, bytes: u64, all_bytes: u64, seed: u64) -> Result<Victims, EngineError> {
         self.look(0, |on| {
             let keys: u64 = on.databases.rows().map(|(_, row)| row.keys).sum();
-            let needed = (bytes / (all_bytes / keys.max(1)).max(1) + 1).min(VICTIMS_MAX);
+            let victims_max = (all_bytes / DATA_BYTES_PER_VICTIM).clamp(VICTIMS_MIN, VICTIMS_MAX);
+            let needed = (bytes / (all_bytes / keys.max(1)).max(1) + 1).min(victims_max);
             let mut sample = Sample {
                 on,
                 eviction: self.eviction(),
@@ -58,7 +64,7 @@ impl FrozenView {
                 bytes: 0,
             };
             let most = sample.take(needed)?;
-            sample.coldest(most, bytes)
+            sample.coldest(most, victims_max, bytes)
         })
     }
 }
@@ -142,19 +148,26 @@ impl<'r> Sample<'_, 'r> {
         Ok(())
     }
 
-    /// The coldest keys of the sample: enough to free `bytes`, but no more than `most`.
-    fn coldest(mut self, most: usize, bytes: u64) -> Result<Victims, EngineError> {
+    /// The coldest keys of the sample: enough to free `bytes`, but no more than `victims_max`, and
+    /// only from among the `most` coldest draws.
+    fn coldest(
+        mut self,
+        most: usize,
+        victims_max: u64,
+        bytes: u64,
+    ) -> Result<Victims, EngineError> {
         let mut ranked = std::mem::take(&mut self.ranked);
         ranked.sort_unstable();
         let mut victims = Victims { seen: self.on.seen, keys: BTreeSet::new() };
         let (mut freed, mut names) = (0, 0);
         for (_, _, db, key) in ranked.into_iter().take(most) {
             let count = victims.keys.len() as u64;
-            if freed >= bytes || count == VICTIMS_MAX || names >= NAMES_BYTES_MAX {
+            if freed >= bytes || count == victims_max || names >= NAMES_BYTES_MAX {
                 break;
             }
             let Some(record) = self.record(db, &key)? else { continue };
-            let sizes = (memory::bytes_of(self.on, &key, &record, memory::SAMPLES)?, key.len());
+            let own = memory::bytes_of(self.on, &key, &record, memory::SAMPLES)?;
+            let sizes = (own + postings_bytes(self.on, db, &key)?, key.len());
             if victims.keys.insert((db, key)) {
                 (freed, names) = (freed + sizes.0, names + sizes.1);
             }

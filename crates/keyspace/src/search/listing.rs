@@ -6,6 +6,7 @@ use quorate_engine::{EngineError, Reader};
 use quorate_search::{TermFormat, Terms, WORDS_POSITION, WordTerms};
 
 use super::document::StoredDocument;
+use crate::context::reading::ReadContext;
 use crate::layout::codec::put_slice;
 use crate::layout::record::Record;
 use crate::layout::search_index::{Index, Schema, decode_slices};
@@ -18,6 +19,8 @@ const RECORDS_MAX: u64 = 1024;
 const WORD_RECORDS_MAX: u64 = 8 * 1024;
 /// The total size of the copies of a document's key in its postings. Words have their own limit.
 const KEY_COPIES_BYTES_MAX: usize = 1024 * 1024;
+/// The memory engine's overhead per posting. It is small, because postings are packed into leaves.
+const POSTING_OVERHEAD_BYTES: usize = 12;
 
 const IS_VALID: u8 = 1;
 const HAS_LENGTH: u8 = 2;
@@ -172,4 +175,22 @@ impl DocumentTerms {
             }
         }
     }
+}
+
+/// Estimates the memory of the listings and postings of `key`, which its removal frees too.
+pub(crate) fn postings_bytes(on: &ReadContext<'_>, db: u8, key: &[u8]) -> Result<u64, EngineError> {
+    let mut bytes = 0;
+    for Index { state, .. } in on.databases.indexes.own().filter(|it| it.schema.covers(db, key)) {
+        let Some(listing) = DocumentTerms::load(on.reader, state, key)? else { continue };
+        let record_bytes = state.listing_key(key).as_slice().len() + POSTING_OVERHEAD_BYTES;
+        bytes += record_bytes;
+        for term in &listing.terms {
+            // The value of a vector's posting is its sketch.
+            let posting = state.posting_key(term, key);
+            let value = on.reader.get(posting.as_slice())?.map_or(0, |value| value.len());
+            // The listing and the posting each hold the term.
+            bytes += record_bytes + 2 * term.len() + value;
+        }
+    }
+    Ok(bytes as u64)
 }

@@ -210,3 +210,18 @@ fn a_step_of_dd_remains_a_syntax_error_in_format_5() {
     assert!(play.apply(&Vec::from_iter(step.as_args().iter_from(0).map(Vec::from))).is_error());
     assert_eq!(play.run("EXISTS a:1"), Reply::Int(1));
 }
+
+#[test]
+fn eviction_counts_the_postings_of_its_victims() {
+    let mut play = TestKeyspace::in_format(6);
+    play.say("EVICTION.SET maxmemory-policy allkeys-random");
+    play.say("FT.CREATE i SCHEMA g TAG");
+    for key in 0..300 {
+        let tags = Vec::from_iter((0..40).map(|tag| ((key + tag) % 100).to_string()));
+        assert_eq!(play.say(&format!("HSET document:{key} g {}", tags.join(","))), "1");
+    }
+    finish_indexing(&mut play);
+    let before = play.keyspace.evictable_bytes().unwrap();
+    let victims = play.keyspace.freeze().victims(before / 10, before, 1).unwrap().keys;
+    assert!((20..=40).contains(&victims.len()), "{} of 300 documents", victims.len());
+}

@@ -132,6 +132,15 @@ fn a_volatile_policy_finds_the_few_keys_with_a_time_to_live_and_no_others() {
 }
 
 #[test]
+fn a_small_data_set_evicts_fewer_keys_at_once() {
+    let mut play = under("allkeys-random");
+    each(&mut play, "SET k# v", 10_000);
+    let frozen = play.keyspace.freeze();
+    let counts = [1 << 20, 192 << 20, 1 << 30].map(|all| frozen.victims(all, all, 1).unwrap());
+    assert_eq!(counts.map(|victims| victims.keys.len()), [1024, 1536, 4096]);
+}
+
+#[test]
 fn each_database_is_evicted_in_proportion_and_a_collection_counts_with_its_elements() {
     let mut play = under("allkeys-random");
     each(&mut play, "SET k# v", 1500);
