@@ -66,7 +66,7 @@ impl std::fmt::Debug for SaveOptions {
 static COMMANDS: [Spec; 5] = [
     row("SAVE", 1),
     row("BGSAVE", -1),
-    row("LASTSAVE", 1),
+    row("LASTSAVE", 1).flags(Flags::ANYTIME),
     row("BGREWRITEAOF", 1),
     row("SHUTDOWN", -1).flags(Flags::ANYTIME),
 ];
@@ -257,9 +257,13 @@ impl PerThreadServer {
         }
     }
 
-    /// Returns the save command called `name`, if saves are enabled.
+    /// Returns the save command called `name`, if saves are enabled. A node enables them only after
+    /// it has loaded its snapshot. Until then, such a command waits or gets `LOADING`, as in Redis.
     pub(crate) fn save_command(&self, name: &[u8]) -> Option<&'static Spec> {
-        self.saver.borrow().as_ref()?;
+        let may_be_enabled_later = self.is_loading() && !self.is_draining();
+        if self.saver.borrow().is_none() && !may_be_enabled_later {
+            return None;
+        }
         COMMANDS.iter().find(|spec| is(name, spec.name))
     }
 

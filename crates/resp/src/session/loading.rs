@@ -33,7 +33,7 @@ impl Session {
             Id::Auth | Id::Hello => self.has_unknown_credentials(spec, args),
             Id::Acl | Id::Monitor | Id::Watch => true,
             Id::Client if is(args.at(1), "TRACKING") => true,
-            // SHUTDOWN borrows this ID.
+            // LASTSAVE and SHUTDOWN borrow this ID.
             Id::Sync => flags.has(Flags::ANYTIME),
             // These clients ask another node instead.
             Id::Sentinel | Id::Cluster => false,

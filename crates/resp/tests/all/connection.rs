@@ -94,6 +94,9 @@ fn a_command_that_redis_serves_while_loading_waits_for_the_data() {
         ("CLIENT LIST", "$"),
         ("ACL USERS", "*1\r\n"),
         ("AUTH nobody secret", "-WRONGPASS "),
+        // Only a node that has loaded its data knows whether it has these commands.
+        ("LASTSAVE", "-ERR unknown command"),
+        ("SHUTDOWN", "-ERR unknown command"),
     ] {
         let mut world = TestHarness::new(Options::default());
         world.fake.is_loading.set(true);
