@@ -80,6 +80,8 @@ pub struct ClusterState {
     pub format: u64,
     /// The shard layout. Only the root group of a sharded cluster has one.
     pub layout: Option<Arc<Layout>>,
+    /// The keyspace notifications that are published.
+    pub key_events: quorate_api::KeyEvents,
 }
 
 /// An entry whose client requests are applied, but which still awaits `StateMachine::finish`.
@@ -227,6 +229,7 @@ impl StateMachine {
             configuration: self.configuration.clone(),
             format: self.catalog.format(),
             layout: self.catalog.layout().cloned(),
+            key_events: self.keyspace.key_events(),
         }
     }
 

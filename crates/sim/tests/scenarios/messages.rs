@@ -123,8 +123,9 @@ fn a_restarted_node_replays_no_message_from_before_its_start() {
     assert_has_all(&subscriber, &sent);
 }
 
-#[test]
-fn a_snapshot_disconnects_only_the_subscribers_for_keyspace_events() {
+/// Makes a follower with subscribers catch up from a snapshot, in which `notify-keyspace-events`
+/// has `final_setting`.
+fn skip_keyspace_events(final_setting: &str) {
     let small_log = |_: &_, config: &mut quorate_node::Config| {
         (config.snapshot_log_bytes, config.entries_kept) = (4096, 8);
     };
@@ -136,9 +137,23 @@ fn a_snapshot_disconnects_only_the_subscribers_for_keyspace_events() {
     let news = Client::of(&mut sim, behind, NEWS);
     sim.world.pause(sim.host(behind), 12 * SECOND, Pause::Machine);
     for key in 0..550 {
+        if key == 275 {
+            let change = ["CONFIG", "SET", "notify-keyspace-events", final_setting];
+            assert_eq!(sim.ask(leader, &change).0, ok());
+        }
         assert_eq!(sim.ask(leader, &["SET", &key.to_string(), &"v".repeat(2000)]).0, ok());
         sim.run_for(SECOND / 50);
     }
     sim.run_for(5 * SECOND);
     assert_eq!((events.is_closed.get(), news.is_closed.get()), (true, false));
+}
+
+#[test]
+fn a_snapshot_disconnects_only_the_subscribers_for_keyspace_events() {
+    skip_keyspace_events("E$");
+}
+
+#[test]
+fn a_snapshot_that_disables_keyspace_events_still_disconnects_their_subscribers() {
+    skip_keyspace_events("");
 }

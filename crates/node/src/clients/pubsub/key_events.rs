@@ -175,8 +175,11 @@ impl Hub {
         before: &ClusterState,
         index: Index,
     ) {
+        // The replaced entries may have enabled or disabled the events.
+        let is_enabled =
+            !before.key_events.is_empty() || !replica.keyspace().key_events().is_empty();
         // The root group of a sharded cluster has no keys.
-        let had_events = before.layout.is_none() && !replica.keyspace().key_events().is_empty();
+        let had_events = before.layout.is_none() && is_enabled;
         if had_events || self.0.borrow().root.is_some() {
             self.skip_key_events(index, "this node has installed a snapshot");
         }
