@@ -109,7 +109,8 @@ pub struct Replica {
     /// The output of Raft that the replica has not processed yet.
     pub(crate) out: GroupOutput,
     /// The last log index at startup. Entries up to this index may have been applied before the
-    /// restart, so they emit no keyspace events and do not count as writes.
+    /// restart, so they emit no keyspace events and do not count as writes. The index falls if a
+    /// leader replaces some of these entries.
     pub(crate) told_to: Index,
     /// The node has asked to be notified of each applied entry from this index on.
     pub(crate) awaited: Option<Index>,

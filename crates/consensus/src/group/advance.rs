@@ -93,6 +93,10 @@ impl Group {
             out.install = Some(mark);
         }
         let entries = ready.take_entries();
+        let after_snapshot = batch.reset_to.map(|(index, _)| index.next());
+        if let Some(first) = after_snapshot.or(entries.first().map(|entry| Index(entry.index))) {
+            out.written_from = Some(out.written_from.map_or(first, |from| from.min(first)));
+        }
         batch.entries = entries.iter().map(message::to_log).collect();
         if let Some(observer) = &self.observer {
             self.show_appended(&**observer, &entries);

@@ -52,6 +52,9 @@ pub struct GroupOutput {
     /// A snapshot from the leader that Raft has accepted. The caller must replace the state
     /// machine's content with this snapshot now.
     pub install: Option<SnapshotMetadata>,
+    /// The lowest index at which the log was written since the caller last took this value. Any
+    /// earlier entries from that index on were replaced.
+    pub written_from: Option<Index>,
     /// True if the role, the term or the leader has changed.
     pub role_changed: bool,
 }

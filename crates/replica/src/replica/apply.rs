@@ -50,6 +50,9 @@ impl Replica {
         if !has_advanced {
             return Ok(false);
         }
+        if let Some(first) = self.out.written_from.take() {
+            self.told_to = self.told_to.min(first.prev());
+        }
         self.carry_out()?;
         // Apply on every step, or the queue of waiting entries would keep growing.
         self.apply_queued().map(|_| true)

@@ -3,6 +3,7 @@
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
 use std::rc::Rc;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use quorate_consensus::NodeId;
@@ -81,6 +82,16 @@ impl Cluster {
         self.nodes[0].speak_as("a");
         self.pass(1500);
         self.nodes.iter_mut().take(2).for_each(|world| world.replica.set_may_lead(true));
+    }
+
+    /// Restarts `node` from its disk, as a follower that never leads.
+    pub(super) fn restart(&mut self, node: NodeId) {
+        let setup = ReplicaSetup::new(self.nodes.len() as u64);
+        let at = self.nodes.iter().position(|it| it.replica.node() == node).unwrap();
+        let disk = Arc::clone(&self.nodes.remove(at).disk);
+        let mut world = ReplicaFixture::member(node, ReplicaSetup { disk, ..setup });
+        world.replica.connect(Rc::new(TestTransport(node, Rc::clone(&self.network))));
+        self.nodes.insert(at, world);
     }
 
     fn show(&mut self, node: NodeId, text: &str) {
