@@ -26,6 +26,9 @@ use crate::state::machine::{
 
 /// How many steps of freeing memory run between two reads of the clock.
 const MAINTAIN_STEPS: usize = 64;
+/// How many such batches one iteration runs beyond its time budget while memory is short. A step
+/// takes at most a microsecond, so that work stays far below an election timeout.
+const URGENT_BATCHES_MAX: usize = 512;
 
 impl Replica {
     /// Passes a completed log write to Raft. The write may contain this group's entries and votes.
@@ -439,15 +442,23 @@ impl Replica {
         self.admit_waiting() || any
     }
 
-    /// Frees some unused memory. With a large backlog, continues while the time budget allows.
+    /// Frees some unused memory. With a large backlog, continues while the time budget allows, or
+    /// while the backlog keeps the engine above the memory limit.
     pub fn free_memory(&mut self) {
         let engine = self.local.machine.keyspace_mut().engine_mut();
         if !engine.maintain(MAINTAIN_STEPS) {
             return;
         }
+        // The backlog delays no write, so a busy cache would otherwise outgrow its host.
+        let mut more = true;
+        for _ in 0..URGENT_BATCHES_MAX {
+            if !more || engine.stats().memory_bytes <= self.local.memory_limit {
+                break;
+            }
+            more = engine.maintain(MAINTAIN_STEPS);
+        }
         let (clock, freeing) = (&*self.local.env.clock, &mut self.freeing);
         let mut now = clock.now();
-        let mut more = true;
         while more && freeing.is_left(now) {
             // Keep the steps small even with much to free: large ones stall the system's allocator.
             more = engine.maintain(MAINTAIN_STEPS);

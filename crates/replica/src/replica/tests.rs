@@ -13,11 +13,13 @@ mod world;
 
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
+use std::time::Duration;
 
 use quorate_api::acl::{AclVersion, DEFAULT_USER};
 use quorate_api::{Consistency, Idempotency, OwnedCall, Reply};
 
-use self::world::ReplicaFixture;
+use self::cluster::Cluster;
+use self::world::{ReplicaFixture, ReplicaSetup};
 use super::*;
 use crate::context::service::timeouts::Progress;
 use crate::context::session::{CommandKind, ReadSizeClass, StartDecision};
@@ -40,6 +42,56 @@ fn key_events_are_not_repeated_after_a_restart() {
     world.settle();
     let told: Vec<_> = world.shown.lines().filter(|line| line.starts_with("told")).collect();
     assert_eq!(told, ["told: set after"], "{}", world.shown);
+}
+
+#[test]
+fn entries_that_replace_the_tail_of_a_restarted_log_have_key_events() {
+    let mut cluster = Cluster::default();
+    cluster.start(Vec::from_iter((0..3).map(|_| ReplicaSetup::new(3))));
+    for line in ["KEY.EVENTS KEA", "SET before 1"] {
+        cluster.nodes[0].command(line);
+        cluster.pass(60);
+    }
+    cluster.isolated = Some(NodeId(1));
+    for client in ["b", "c", "d"] {
+        cluster.nodes[0].speak_as(client);
+        cluster.nodes[0].command("SET lost 1");
+        cluster.pass(60);
+    }
+    cluster.restart(NodeId(1));
+    let tail = cluster.nodes[0].replica.told_to;
+    cluster.pass(1500);
+    cluster.nodes[1].speak_as("e");
+    cluster.nodes[1].command("SET after 1");
+    cluster.pass(60);
+    assert!(cluster.nodes[1].replica.applied() <= tail, "{}", cluster.shown);
+    cluster.heal();
+    cluster.pass(600);
+    let told = Vec::from_iter(cluster.shown.lines().filter(|line| line.starts_with("n1: told")));
+    assert_eq!(told, ["n1: told: set before", "n1: told: set after"], "{}", cluster.shown);
+}
+
+#[test]
+fn memory_above_the_limit_is_freed_although_the_time_for_freeing_is_spent() {
+    let mut world = ReplicaFixture::new();
+    world.pass_ms(1500);
+    let write_all = |world: &mut ReplicaFixture| {
+        let pairs = String::from_iter((0..20_000).map(|key| format!(" {key} v")));
+        world.command(&format!("MSET{pairs}"));
+        world.pass_ms(60);
+    };
+    write_all(&mut world);
+    let view = world.replica.keyspace().freeze();
+    write_all(&mut world);
+    drop(view);
+
+    let replica = &mut world.replica;
+    replica.freeing.spend(Duration::from_secs(1), replica.now());
+    replica.free_memory();
+    assert!(replica.keyspace().waiting_bytes() > 0, "without a limit, the time budget applies");
+    replica.local.memory_limit = replica.keyspace().used_bytes();
+    replica.free_memory();
+    assert_eq!(replica.keyspace().waiting_bytes(), 0);
 }
 
 #[test]
