@@ -105,7 +105,7 @@ groups:
         expr: max by (job, namespace, kind, members) (quorate_alarm{kind="buffers-full"}) == 1
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.members }} refused blocking commands or subscriptions for lack of memory. Raise `max-memory`."
+          summary: "{{ $labels.members }} refused or disconnected clients for lack of buffer memory. Raise `max-memory`."
       - alert: QuorateDiskFillingUp
         expr: predict_linear(quorate_disk_free_bytes[1h], 4 * 3600) < 0
         for: 15m

@@ -59,6 +59,13 @@ def many_strangers(t: Trial, size: int) -> None:
         raise Refusal("the oldest is closed") from None
 
 
+@stated.LOGINS.case(None, single=True, flags=[*WITH_PASSWORD, "--max-connections=512"], short=True)
+def a_pool_that_connects_before_it_logs_in(t: Trial, size: int) -> None:
+    links = [t.stranger() for _ in range(size)]
+    assert all(link("GET", "k").startswith("NOAUTH") for link in links)
+    assert [link("AUTH", PASSWORD) for link in links] == ["OK"] * size
+
+
 @stated.STRANGER_ARGUMENTS.case("unauthenticated multibulk length", flags=WITH_PASSWORD, short=True)
 def many_arguments_of_a_stranger(t: Trial, size: int) -> None:
     if not (reply := t.stranger()("EXISTS", *names(size - 1))).startswith("NOAUTH"):

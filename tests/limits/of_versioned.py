@@ -168,27 +168,33 @@ def await_no_watchers(t: Trial) -> None:
     t.start()
 
 
-@stated.WATCHERS.case("too many watch")
+# The overhead in bytes that is counted for a watcher and for a watch stream.
+WATCHER_BYTES, STREAM_BYTES = 512, 1024
+
+
+@stated.WATCHERS.case("too many watch", [GRPC], slack=MIB, step=64 * KIB, flags=stated.TINY_NODE)
 def many_watchers_in_one_stream(t: Trial, size: int) -> None:
     await_no_watchers(t)
-    link = t.grpc()
+    link, count = t.grpc(), size // (WATCHER_BYTES + 9)
     call = link.open("Watch/Watch")
-    for some in chunks(names(size), 1024):
+    for some in chunks(names(count), 1024):
         link.send(call, b"".join(watch_request(key, b"z") for key in some))
         for _ in some:
             check_created(link.receive(call))
     t.link.ask("VKV.PUT", "k", "v")
     watchers = set[int]()
-    while len(watchers) < size:
+    while len(watchers) < count:
         response = link.receive(call)
         watchers.update([sum(fields(response, 2))] if fields(response, 11) else [])
 
 
-@stated.WATCHED_RANGES.case("too many watch")
+# Whether watchers share a stream depends on the protocol.
+@stated.WATCHERS.case("too many watch", slack=4 * MIB, step=4 * MIB, flags=stated.TINY_NODE)
 def watchers_with_long_ranges(t: Trial, size: int) -> None:
     await_no_watchers(t)
     front = t.watching_front()
-    changes = [front.watch(b"a" * (part // 2), b"z" * (part - part // 2)) for part in pieces(size, 48 * KIB)]
+    lengths = [(part - WATCHER_BYTES - STREAM_BYTES) // 2 for part in pieces(size, 48 * KIB)]
+    changes = [front.watch(b"a" * length, b"z" * length) for length in lengths]
     t.link.ask("VKV.PUT", "k", "v")
     assert all(change() for change in changes)
 

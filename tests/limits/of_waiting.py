@@ -41,6 +41,18 @@ def many_clients_that_wait(t: Trial, size: int) -> None:
     block(t, pieces(size, 32 * KIB))
 
 
+@stated.WORKERS.case(None, single=True, flags=stated.LARGE_NODE, shards=NEVER)
+def the_workers_of_a_large_application(t: Trial, size: int) -> None:
+    need_files(size)
+    queues, links = [f"shop:queue:background_task_{number}" for number in range(270)], [t.resp() for _ in range(size)]
+    for link in links:
+        link.send("BRPOP", *queues, 0)
+    until("all wait or are refused", lambda: t.info("blocked_clients") + readable(link.socket for link in links) >= size)
+    t.nodes.settle()
+    t.ask("RPUSH", queues[-1], *range(size))
+    assert len({reply[1] for reply in checked([link.read() for link in links])}) == size
+
+
 @stated.BEHIND_BLOCKED.case("the wait has ended", slack=KIB, step=KIB)
 def commands_behind_one_that_waits(t: Trial, size: int) -> None:
     link, parts, before = t.resp(), pieces(size, MIB), t.info("total_net_input_bytes")
@@ -148,12 +160,12 @@ def invalidate(t: Trial, size: int, count: int) -> None:
             left -= set(heard)
 
 
-@stated.INVALIDATIONS_OF_ONE.case("everything is invalidated", slack=32 * KIB, short=True)
+@stated.INVALIDATIONS_OF_ONE.case("everything is invalidated", slack=32 * KIB, flags=stated.SMALL_NODE, short=True)
 def many_invalidations_for_a_client(t: Trial, size: int) -> None:
     invalidate(t, size, 1)
 
 
-@stated.INVALIDATIONS.case("everything is invalidated", slack=MIB, shards=DIVIDED)
+@stated.INVALIDATIONS.case("everything is invalidated", slack=MIB)
 def many_invalidations_for_all_clients(t: Trial, size: int) -> None:
     invalidate(t, size, 32)
 
@@ -210,6 +222,11 @@ def many_long_patterns(t: Trial, size: int) -> None:
     subscribe_to_many(t, "PSUBSCRIBE", size, 64 * KIB - SUBSCRIPTION_BYTES)
 
 
+@stated.CHANNELS.case(None, single=True, flags=stated.LARGE_NODE)
+def a_channel_for_each_user(t: Trial, size: int) -> None:
+    subscribe_to_many(t, "SUBSCRIBE", size * (SUBSCRIPTION_BYTES + 40), 40)
+
+
 def leave_messages_unread(t: Trial, size: int, count: int, length: int) -> None:
     """Each of `count` slow subscribers has a channel of its own."""
     links, parts = {name: subscribe(t, "SUBSCRIBE", [name], is_slow=True) for name in names(count)}, pieces(size // count, length)
@@ -236,3 +253,10 @@ def small_messages_for_a_slow_subscriber(t: Trial, size: int) -> None:
 @stated.MESSAGES.case("disconnected", slack=64 * KIB, step=24 * MIB, flags=stated.SMALL_NODE)
 def messages_for_several_slow_subscribers(t: Trial, size: int) -> None:
     leave_messages_unread(t, size, 4, MIB)
+
+
+@stated.RAISED_MESSAGES.case("disconnected", slack=MIB, step=8 * MIB, flags=stated.SMALL_NODE)
+def messages_within_a_raised_output_limit(t: Trial, size: int) -> None:
+    """The limit exceeds the ceiling of the pool."""
+    t.ask("CONFIG", "SET", "client-output-buffer-limit", f"pubsub {stated.RAISED_MESSAGES.size} 0 0")
+    leave_messages_unread(t, size, 1, MIB)

@@ -109,8 +109,9 @@ TXN_DEPTH = limit("txn-depth", "12", ALL, "TXN_DEPTH_MAX", row(TXN_ROW))
 LONGEST_LEASE = limit("longest-lease", "9,000,000,000", ALL, "LEASE_SECONDS_MAX", row("lease TTL"))
 SHORTEST_LEASE = limit("shortest-lease", "2", ALL, "LEASE_SECONDS_MIN", row("lease TTL", "2"))
 LEASE_KEYS = limit("lease-keys", "64 MiB", ALL, "LEASE_END_BYTES_MAX", row("size of a lease's keys and values that one revision can delete", "512"))
-WATCHERS = limit("watchers", "65,536", ONLY_GRPC, "WATCHERS_MAX", row("watchers of versioned keys"))
-WATCHED_RANGES = limit("watched-ranges", "64 MiB", [HTTP, *ETCD], "WATCHER_BYTES_MAX", row("watchers of versioned keys"))
+# The ceiling of the smallest pool.
+TINY_NODE = ["--max-memory=64mb"]
+WATCHERS = limit("watchers", "120 MiB", [HTTP, *ETCD], "", row("watchers of versioned keys", "512, 1 KiB"))
 SMALL_REQUEST = limit("etcd-small-request", "256 KiB", ETCD, "ETCD_SMALL_REQUEST_BYTES_MAX")
 CONNECTION_CALLS = limit("etcd-connection-calls", "4096", ONLY_GRPC, "ETCD_CONNECTION_CALLS_MAX", row(CALLS_ROW))
 CONNECTION_STREAMS = limit("etcd-connection-streams", "5,120", ONLY_GRPC, "", row(CALLS_ROW))
@@ -120,6 +121,8 @@ CONNECTION_EVENTS = limit("etcd-connection-events", "32 MiB", ONLY_GRPC, "", row
 # What all clients of a node share
 
 SMALL_NODE = ["--max-memory=480mb"]
+# The default limit on a host with 4 GB.
+LARGE_NODE = ["--max-memory=3000000000"]
 PIPELINE = limit("pipeline", "16,384", ONLY_RESP, "PIPELINE_COMMANDS_MAX", row("commands awaiting a reply, per connection"))
 UNREAD_OF_ONE = limit("unread-of-one", "64 MiB", ONLY_RESP, "UNREAD_BYTES_EASY", row("unread replies per connection", "1 MiB"))
 PIPELINE_BYTES = limit("pipeline-bytes", "8 MiB", ONLY_RESP, "PIPELINE_BYTES_MAX", row("commands awaiting a reply, per connection"))
@@ -147,17 +150,20 @@ TRACKED_BYTES = limit("tracked-bytes", "64 MiB", ONLY_RESP, "", row(TRACKED_ROW,
 TRACKED_READ = limit("tracked-read", "8192", ONLY_RESP, "", row(TRACKED_ROW))
 PREFIXES = limit("prefixes", "1024", ONLY_RESP, "", row("`CLIENT TRACKING` prefixes in `BCAST` mode"))
 PREFIX_BYTES = limit("prefix-bytes", "16 MiB", ONLY_RESP, "", row("`CLIENT TRACKING` prefixes in `BCAST` mode", "256"))
-INVALIDATIONS_OF_ONE = limit("invalidations-of-one", "4 MiB", ONLY_RESP, "", row("queued invalidation messages"))
+INVALIDATIONS_OF_ONE = limit("invalidations-of-one", "5 MiB", ONLY_RESP, "", row("queued invalidation messages"))
 INVALIDATIONS = limit("invalidations", "64 MiB", ONLY_RESP, "", row("queued invalidation messages"))
 CHANNEL = limit("channel", "64 KiB", COMMANDS, "CHANNEL_BYTES_MAX", row("size of a channel name or channel pattern"))
 SUBSCRIPTION_BYTES = limit("subscription-bytes", "256 MiB", ONLY_RESP, "", row("subscriptions", "256"))
-UNDELIVERED = limit("undelivered", "64 MiB", ONLY_RESP, "MESSAGE_BYTES_MAX", row("pub/sub messages awaiting dispatch to subscribers", "64 MiB"),
+UNDELIVERED = limit("undelivered", "64 MiB", ONLY_RESP, "", row("pub/sub messages awaiting dispatch to subscribers"),
                     elsewhere=("crates/node/src/clients/pubsub/tests.rs::a_message_for_which_the_queue_has_no_space_is_refused",
                                "a client can't keep a node from delivering"))
 BACKLOG = limit("backlog", "30", ONLY_RESP, "", row("pub/sub messages that another member has not acknowledged"),
                 elsewhere=("crates/sim/tests/scenarios/messages.rs::a_pause_that_outlasts_the_backlog_disconnects_the_subscriber_before_any_later_message",
                            "a client can't pause a member"))
 MESSAGES = limit("messages", "40 MiB", ONLY_RESP, "", row("unread pub/sub messages per node"))
+RAISED_MESSAGES = limit("raised-messages", "300 MiB", ONLY_RESP)
+WORKERS = limit("workers", "5,000", ONLY_RESP, "", row("The pool of a host with 4 GB"))
+CHANNELS = limit("channels", "1,000,000", ONLY_RESP, "", row("The pool of a host with 4 GB"))
 
 # HTTP
 
@@ -186,6 +192,7 @@ SILENT_IN_A_CROWD = limit("silent-in-a-crowd", "5", ONLY_RESP, "", row(SILENT_RO
                                      "on a loaded machine, filling a node takes longer than that"))
 HANDSHAKE = limit("handshake", "64 KiB", ONLY_RESP, "", row(SILENT_ROW))
 STRANGERS = limit("strangers", "9,999", ONLY_RESP)
+LOGINS = limit("logins", "400", ONLY_RESP)
 STRANGER_ARGUMENTS = limit("stranger-arguments", "10", ONLY_RESP, "", row("Redis"))
 STRANGER_ARGUMENT = limit("stranger-argument", "16 KiB", ONLY_RESP, "", row("Redis"))
 STRANGER_CALLS = limit("stranger-calls", "16", ONLY_GRPC, "ETCD_STRANGER_CALLS_MAX", row("etcd"))

@@ -282,7 +282,7 @@ fn a_blocking_command_that_the_buffer_pool_refuses_raises_an_alarm() {
         worker.send_packed_command(&pop).unwrap();
         workers.push(worker);
     }
-    shows(&cluster, "buffers-full", "blocking commands or subscriptions were refused", || ());
+    shows(&cluster, "buffers-full", "has reached its limit on blocked commands", || ());
     let info: String = cluster.ask(0, &["INFO", "clients"]);
     let blocked = info.lines().find_map(|line| line.strip_prefix("blocked_clients:")).unwrap();
     assert!((30..40).contains(&blocked.parse::<u32>().unwrap()), "{info}");

@@ -40,7 +40,7 @@ pub enum AlarmKind {
     ArchiveGap = 14,
     /// A shard split or a replica move has been blocked for some time.
     ShardsBlocked = 15,
-    /// A member has recently refused a blocked command or a subscription for lack of memory.
+    /// A member has recently refused or disconnected a client because its buffer pool was full.
     BuffersFull = 16,
 }
 

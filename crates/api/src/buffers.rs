@@ -19,6 +19,7 @@
 
 mod account;
 mod grant_order;
+mod output_limits;
 mod state;
 #[cfg(test)]
 mod tests;
@@ -34,6 +35,7 @@ use tokio::sync::Notify;
 
 use self::account::Balance;
 pub use self::account::{Account, Charge, Consumer, FreedBy};
+pub use self::output_limits::OutputLimits;
 use self::state::State;
 use crate::Error;
 #[cfg(doc)]
@@ -46,7 +48,9 @@ use crate::limits::{
 pub const REVIEW_INTERVAL: Duration = Duration::from_millis(100);
 /// The pool's size is the memory limit for data divided by this. That is half of the memory which
 /// the default limit leaves free.
-const MEMORY_DIVISOR: u64 = 6;
+const MEMORY_DIVISOR: usize = 6;
+/// One queue of messages may use the pool's size divided by this.
+const QUEUE_DIVISOR: usize = 2;
 /// A request up to this size reserves its memory in one step, so that partly received requests do
 /// not wait for each other.
 const FIRST_RESERVATION_BYTES: usize = 2 * 1024 * 1024;
@@ -62,11 +66,11 @@ struct Shared {
     used: AtomicUsize,
     limit: AtomicUsize,
     is_over_limit: AtomicBool,
-    has_refused: AtomicBool,
+    unread_messages_limit: AtomicUsize,
     /// The part of the memory limit for data that the data does not use.
     spare: AtomicUsize,
     /// The account of each [`Consumer`].
-    consumers: [Arc<Balance>; Consumer::COUNT],
+    consumers: [Arc<Balance>; Consumer::ALL.len()],
     /// Wakes the supervisor, which has no timer while memory is plentiful.
     pressure: Notify,
 }
@@ -80,22 +84,37 @@ impl Default for Pool {
 impl Pool {
     /// Creates a pool of `limit` bytes.
     pub fn with_limit(limit: usize) -> Self {
+        let state = State::new(limit);
         Self(Arc::new(Shared {
-            state: Mutex::new(State::new(limit)),
             used: AtomicUsize::new(0),
             limit: AtomicUsize::new(limit),
             is_over_limit: AtomicBool::new(false),
-            has_refused: AtomicBool::new(false),
+            unread_messages_limit: AtomicUsize::new(state.unread_messages_limit()),
             spare: AtomicUsize::new(0),
-            consumers: std::array::from_fn(|_| Arc::new(Balance::internal())),
+            consumers: Consumer::ALL.map(|it| Arc::new(Balance::internal(Some(it)))),
             pressure: Notify::new(),
+            state: Mutex::new(state),
         }))
     }
 
     /// Resizes the pool for a node whose data may use `max_memory_bytes`.
     pub fn set_max_memory(&self, max_memory_bytes: u64) {
-        let part = usize::try_from(max_memory_bytes / MEMORY_DIVISOR).unwrap_or(usize::MAX);
-        self.update(|state| state.limit = part.clamp(BUFFER_POOL_BYTES_MIN, BUFFER_POOL_BYTES_MAX));
+        let bytes = usize::try_from(max_memory_bytes).unwrap_or(usize::MAX);
+        self.update(|state| {
+            state.max_memory = bytes;
+            state.limit =
+                (bytes / MEMORY_DIVISOR).clamp(BUFFER_POOL_BYTES_MIN, BUFFER_POOL_BYTES_MAX);
+        });
+    }
+
+    /// Returns the setting `client-output-buffer-limit`.
+    pub fn output_limits(&self) -> OutputLimits {
+        self.update(|state| state.output_limits)
+    }
+
+    /// Changes the setting that can raise [`Pool::unread_messages_limit`].
+    pub fn set_output_limits(&self, limits: OutputLimits) {
+        self.update(|state| state.output_limits = limits);
     }
 
     /// Records how much of its memory limit the data does not use, which enlarges the
@@ -108,6 +127,19 @@ impl Pool {
     #[inline]
     pub fn limit(&self) -> usize {
         self.0.limit.load(Relaxed)
+    }
+
+    /// Returns how many bytes one node-wide queue of messages or invalidations may hold.
+    #[inline]
+    pub fn queue_limit(&self) -> usize {
+        self.limit() / QUEUE_DIVISOR
+    }
+
+    /// Returns how many bytes of pub/sub messages the node keeps for slow subscribers. This is the
+    /// [queue limit](Pool::queue_limit), unless the [`OutputLimits`] permit more.
+    #[inline]
+    pub fn unread_messages_limit(&self) -> usize {
+        self.0.unread_messages_limit.load(Relaxed)
     }
 
     /// Returns the total size of all counted accounts.
@@ -132,9 +164,11 @@ impl Pool {
         self.update(|state| state.evictions)
     }
 
-    /// Returns whether [`Account::check_lasting`] has failed since the last call.
-    pub fn take_refusal(&self) -> bool {
-        self.0.has_refused.swap(false, Relaxed)
+    /// Returns the consumers that have [noted a refusal](Account::note_refusal) since the last
+    /// call.
+    pub fn take_refusals(&self) -> Vec<Consumer> {
+        let refusing = self.0.consumers.iter().filter(|it| it.has_refused.swap(false, Relaxed));
+        refusing.filter_map(|it| it.consumer).collect()
     }
 
     /// Returns whether a read with a large reply of unknown size must wait. The caller must ask
@@ -217,6 +251,7 @@ impl Pool {
         state.grant();
         self.0.used.store(state.used, Relaxed);
         self.0.limit.store(state.limit, Relaxed);
+        self.0.unread_messages_limit.store(state.unread_messages_limit(), Relaxed);
         self.0.is_over_limit.store(state.load() > state.limit, Relaxed);
         let wakers = std::mem::take(&mut state.wakers);
         let starts_reviews = state.is_under_pressure() && !state.is_supervised;

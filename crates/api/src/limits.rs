@@ -111,15 +111,8 @@ pub const IDEMPOTENCY_KEY_BYTES_MAX: usize = 255;
 pub const IMPORT_POSITION_BYTES_MAX: usize = 64 * 1024;
 /// The maximum number of keys that one connection can WATCH.
 pub const WATCHES_MAX: usize = 64 * 1024;
-/// The maximum number of watchers of versioned keys on a node. The same limit applies to watch
-/// streams.
-pub const WATCHERS_MAX: usize = 64 * 1024;
-/// The maximum total size of the key ranges of all watchers on a node.
-pub const WATCHER_BYTES_MAX: usize = 64 * 1024 * 1024;
 /// The maximum size of a channel name or channel pattern.
 pub const CHANNEL_BYTES_MAX: usize = KEY_BYTES_MAX;
-/// The maximum size of the pub/sub messages that await dispatch to the subscribers of a node.
-pub const MESSAGE_BYTES_MAX: usize = 64 * 1024 * 1024;
 /// The maximum number of stored ACL users.
 pub const USERS_MAX: usize = 10_000;
 /// The maximum length of a user or role name.
@@ -180,6 +173,7 @@ const _: () = assert!(KEY_BYTES_MAX + VALUE_BYTES_MAX < COMMAND_BYTES_MAX);
 const _: () = assert!(COMMAND_BYTES_MAX + ENTRY_BYTES_TARGET < ENTRY_BYTES_MAX);
 const _: () =
     assert!(UNREAD_BYTES_FREE < OUTPUT_BYTES_PAUSE && OUTPUT_BYTES_PAUSE < OUTPUT_BYTES_MAX);
-const _: () = assert!(VALUE_BYTES_MAX < MESSAGE_BYTES_MAX);
+// A queue of messages may use half of the pool, and must hold the largest message.
+const _: () = assert!(VALUE_BYTES_MAX + CHANNEL_BYTES_MAX < BUFFER_POOL_BYTES_MIN / 2);
 const _: () =
     assert!(2 * VALUE_BYTES_MAX < UNREAD_BYTES_MAX && OUTPUT_BYTES_MAX <= UNREAD_BYTES_MAX);

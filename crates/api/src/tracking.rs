@@ -11,7 +11,7 @@
 //! the registration. If a key changes while the read is in progress, the invalidation is sent after
 //! the reply. Otherwise the client would cache a value that is no longer tracked.
 
-use std::cell::{Cell, RefCell};
+use std::cell::RefCell;
 use std::collections::VecDeque;
 use std::rc::Rc;
 use std::task::Waker;
@@ -29,10 +29,9 @@ pub const TRACKED_BYTES_MAX: usize = 64 * 1024 * 1024;
 pub const TRACKED_PREFIXES_MAX: usize = 1024;
 /// The memory limit for the tracked prefixes of all connections of a node.
 pub const TRACKED_PREFIX_BYTES_MAX: usize = 16 * 1024 * 1024;
-/// The maximum size of the invalidations queued for one connection.
-const INVALIDATION_BYTES_MAX: usize = 4 * 1024 * 1024;
-/// The maximum total size of the invalidations queued for all connections of a node.
-pub const INVALIDATIONS_BYTES_MAX: usize = 64 * 1024 * 1024;
+/// One connection may queue the node's limit for invalidations divided by this, so that a few slow
+/// clients do not empty the caches of the others.
+const CONNECTION_DIVISOR: usize = 8;
 
 /// A message that tells a client which entries to drop from its cache.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -84,8 +83,6 @@ const FREE_BYTES: usize = 4 * 1024;
 #[derive(Debug)]
 pub struct Invalidations {
     state: RefCell<State>,
-    /// The total size of the invalidations queued for all connections.
-    total: Rc<Cell<usize>>,
     charge: RefCell<Charge>,
 }
 
@@ -104,12 +101,11 @@ struct State {
 }
 
 impl Invalidations {
-    /// Creates an empty queue whose size is accounted in the node-wide counter `total`, and
-    /// in `pool`.
+    /// Creates an empty queue whose size counts in `pool`.
     #[must_use]
-    pub fn new(total: Rc<Cell<usize>>, pool: &Pool) -> Self {
+    pub fn new(pool: &Pool) -> Self {
         let charge = RefCell::new(pool.account_of(Consumer::Invalidations).charge(0));
-        Self { state: RefCell::default(), total, charge }
+        Self { state: RefCell::default(), charge }
     }
 
     /// Call this when a read whose reply may be cached is submitted.
@@ -125,18 +121,12 @@ impl Invalidations {
     /// Queues an invalidation, to be sent after the replies to all reads that have begun.
     pub fn push(&self, mut invalidation: Invalidation) {
         let state = &mut *self.state.borrow_mut();
-        let others = self.total.get() - state.bytes;
-        let bytes = state.bytes + invalidation.weight();
         let mut charge = self.charge.borrow_mut();
-        let is_crowded = bytes > FREE_BYTES
-            && (others + bytes > INVALIDATIONS_BYTES_MAX
-                || charge.account().check_reply(invalidation.weight()).is_err());
-        if invalidation == Invalidation::All || bytes > INVALIDATION_BYTES_MAX || is_crowded {
+        if invalidation == Invalidation::All || !has_space(&charge, invalidation.weight()) {
             invalidation = Invalidation::All;
             (state.waiting, state.bytes, state.is_urgent) = (VecDeque::new(), 0, true);
         }
         state.bytes += invalidation.weight();
-        self.total.set(others + state.bytes);
         charge.set(state.bytes);
         state.waiting.push_back((state.reads_begun, invalidation));
         if let Some(waker) = state.waker.take() {
@@ -155,7 +145,6 @@ impl Invalidations {
             return is_urgent.then_some(Invalidation::All);
         };
         state.bytes -= next.weight();
-        self.total.set(self.total.get() - next.weight());
         self.charge.borrow_mut().set(state.bytes);
         if state.waiting.is_empty() {
             state.waiting.shrink_to(FREE_BYTES / size_of::<(u64, Invalidation)>());
@@ -186,10 +175,14 @@ impl Invalidations {
     }
 }
 
-impl Drop for Invalidations {
-    fn drop(&mut self) {
-        self.total.set(self.total.get() - self.state.get_mut().bytes);
-    }
+/// Returns whether the queue whose size is `charge` may grow by `added` bytes.
+fn has_space(charge: &Charge, added: usize) -> bool {
+    let (account, own) = (charge.account(), charge.bytes() + added);
+    let limit = account.pool().queue_limit();
+    own <= FREE_BYTES
+        || (own <= limit / CONNECTION_DIVISOR
+            && account.bytes() + added <= limit
+            && account.check_reply(added).is_ok())
 }
 
 /// Tracks keys on the node for one connection's client-side cache. Dropping the tracker stops

@@ -1,7 +1,10 @@
 //! Exposes the node's live settings, which can change without a restart, through `CONFIG GET` and
 //! `CONFIG SET`.
 
-use quorate_api::settings::{ALL, Definition, Field, MAX_MEMORY, Target};
+use quorate_api::buffers::Pool;
+use quorate_api::settings::{
+    ALL, CLIENT_OUTPUT_BUFFER_LIMIT, Definition, Field, MAX_MEMORY, Target,
+};
 use quorate_node::config::live_settings;
 use quorate_node::{Config, Node};
 use quorate_resp::ConfigParameter;
@@ -18,6 +21,14 @@ pub(crate) fn in_config(member: &NodeApiProxy, config: &Config) -> Vec<ConfigPar
         _ => None,
     });
     settings.collect()
+}
+
+/// Returns the `CONFIG` parameter `client-output-buffer-limit`, whose value `pool` holds.
+pub(crate) fn output_limits(pool: &Pool) -> ConfigParameter {
+    let (initial, parser, writer) = (pool.output_limits().to_string(), pool.clone(), pool.clone());
+    let parse = move |text: &str| parser.output_limits().with(text);
+    let apply = move |limits| writer.set_output_limits(limits);
+    ConfigParameter::changeable(CLIENT_OUTPUT_BUFFER_LIMIT.name, initial, parse, apply)
 }
 
 fn setting(

@@ -794,6 +794,7 @@ fn settings(
         ConfigParameter::fixed("port", port),
         ConfigParameter::fixed("unixsocket", socket.unwrap_or_default()),
         keep_alive.setting(),
+        live_settings::output_limits(&config.buffers),
     ];
     settings.extend(live_settings::in_config(member, config));
     settings

@@ -120,8 +120,6 @@ pub struct PerThreadServer {
     pub(crate) raise_file_limit: Option<RaiseFileLimit>,
     /// The setting `tracking-table-max-keys`.
     pub(crate) tracked_keys_max: ThreadSafeCell<usize>,
-    /// The total size of the client-side cache invalidations that are queued for all connections.
-    invalidation_bytes: Rc<Cell<usize>>,
     /// The cache invalidations queued for each target of CLIENT TRACKING REDIRECT, by its client
     /// ID.
     pub(crate) redirected: RefCell<BTreeMap<u64, Rc<Invalidations>>>,
@@ -210,7 +208,6 @@ impl PerThreadServer {
             connections_max: options.connections_max.into(),
             raise_file_limit: options.raise_file_limit,
             tracked_keys_max: TRACKED_KEYS_DEFAULT.into(),
-            invalidation_bytes: Rc::default(),
             pause: Cell::new(None),
             saver: RefCell::default(),
             is_shutdown_requested: watch::Sender::new(false),
@@ -287,7 +284,7 @@ impl PerThreadServer {
 
     /// Creates a connection's queue of invalidations.
     pub(crate) fn new_invalidations(&self) -> Rc<Invalidations> {
-        Rc::new(Invalidations::new(Rc::clone(&self.invalidation_bytes), &self.shared.pool))
+        Rc::new(Invalidations::new(&self.shared.pool))
     }
 
     /// Returns the server mode that HELLO and INFO report.
@@ -367,6 +364,12 @@ impl PerThreadServer {
 
     pub(crate) fn too_many(&self) -> Answer {
         stats::add(&self.counters.refused, 1);
+        // Clients often swallow this error. The doubling intervals keep the log short.
+        let refused = self.counters.refused.get();
+        if refused.is_power_of_two() {
+            let limit = self.connections_max.get();
+            tracing::warn!(limit, refused, "refused a Redis client; raise max-connections");
+        }
         Ok(Reply::err(TOO_MANY_CLIENTS))
     }
 

@@ -18,7 +18,7 @@ use crate::limits::UNREAD_BYTES_FREE;
 const STEP_BYTES: usize = UNREAD_BYTES_FREE / 4;
 
 /// A kind of buffer that belongs to no single connection, and has one account for the whole node.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Consumer {
     /// Pub/sub messages that subscribers have not read.
     UnreadMessages,
@@ -30,12 +30,36 @@ pub enum Consumer {
     BlockedCommands,
     /// Pub/sub subscriptions.
     Subscriptions,
+    /// Watchers of versioned keys, and their streams.
+    Watchers,
     /// Elements that were popped for a client that has left, and wait to return to their keys.
     UndeliveredElements,
 }
 
 impl Consumer {
-    pub(super) const COUNT: usize = Self::UndeliveredElements as usize + 1;
+    /// All consumers, in the order of their declaration.
+    pub(super) const ALL: [Self; 7] = [
+        Self::UnreadMessages,
+        Self::QueuedMessages,
+        Self::Invalidations,
+        Self::BlockedCommands,
+        Self::Subscriptions,
+        Self::Watchers,
+        Self::UndeliveredElements,
+    ];
+
+    /// Returns the consumer's name in errors and alarms.
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::UnreadMessages => "unread pub/sub messages",
+            Self::QueuedMessages => "pub/sub messages awaiting dispatch",
+            Self::Invalidations => "invalidations",
+            Self::BlockedCommands => "blocked commands",
+            Self::Subscriptions => "subscriptions",
+            Self::Watchers => "watchers",
+            Self::UndeliveredElements => "undelivered elements",
+        }
+    }
 }
 
 /// What must happen before an account's memory is freed.
@@ -65,6 +89,9 @@ pub(super) struct Balance {
     pub(super) is_evicted: AtomicBool,
     /// The account belongs to no connection, and cannot be evicted.
     pub(super) is_internal: bool,
+    pub(super) consumer: Option<Consumer>,
+    /// A client was refused or disconnected for lack of memory since the node last checked.
+    pub(super) has_refused: AtomicBool,
     owner: Mutex<Owner>,
 }
 
@@ -75,8 +102,8 @@ pub(super) struct Owner {
 }
 
 impl Balance {
-    pub(super) fn internal() -> Self {
-        Self { is_internal: true, ..Self::default() }
+    pub(super) fn internal(consumer: Option<Consumer>) -> Self {
+        Self { is_internal: true, consumer, ..Self::default() }
     }
 
     pub(super) fn awaits(&self, awaited: FreedBy) -> bool {
@@ -113,7 +140,7 @@ impl Pool {
     /// is empty if the replies belong to many users.
     pub fn internal_account(&self, user: Bytes) -> Account {
         let awaited = AtomicU8::new(FreedBy::Reading as u8);
-        self.open(Balance { awaited, ..Balance::internal() }, user)
+        self.open(Balance { awaited, ..Balance::internal(None) }, user)
     }
 
     /// Returns the node's account for `consumer`.
@@ -189,7 +216,7 @@ impl Account {
     }
 
     /// Decides whether `bytes` may be added that a client can hold indefinitely, such as a
-    /// subscription. Clients often ignore this error, so the pool [notes](Pool::take_refusal) it.
+    /// subscription. The pool [notes](Self::note_refusal) the error.
     ///
     /// # Errors
     /// Returns `Overloaded` if the bytes would exceed the pool's ceiling, and would not be covered.
@@ -201,10 +228,19 @@ impl Account {
         {
             return Ok(());
         }
-        pool.0.has_refused.store(true, Relaxed);
-        let reason = "this node's buffer pool has no memory for more blocked commands or \
-                      subscriptions; raise max-memory, or use another node";
+        self.note_refusal();
+        let what = self.balance.consumer.map_or("buffers", Consumer::name);
+        let reason = format!(
+            "this node's buffer pool has no memory for more {what}; raise max-memory, or use \
+             another node"
+        );
         Err(Error::Overloaded { reason: reason.into() })
+    }
+
+    /// Records that a client was refused or disconnected at the limit of this [`Consumer`]. Clients
+    /// often swallow such an error, so the node raises an alarm for [`Pool::take_refusals`].
+    pub fn note_refusal(&self) {
+        self.balance.has_refused.store(true, Relaxed);
     }
 
     fn stays_below(&self, load_max: usize, more: usize) -> bool {

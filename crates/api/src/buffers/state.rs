@@ -7,8 +7,9 @@ use std::task::Waker;
 
 use bytes::Bytes;
 
-use super::account::{Balance, FreedBy};
+use super::account::{Balance, Consumer, FreedBy};
 use super::grant_order::GrantOrder;
+use super::{OutputLimits, QUEUE_DIVISOR};
 use crate::limits::UNREAD_BYTES_FREE;
 
 /// A client that sends a request is stalled after this many reviews without progress, which take
@@ -75,6 +76,9 @@ struct Request {
 #[derive(Debug, Default)]
 pub(super) struct State {
     pub(super) limit: usize,
+    /// The node's memory limit for data.
+    pub(super) max_memory: usize,
+    pub(super) output_limits: OutputLimits,
     pub(super) used: usize,
     /// The part of `used` that is not debt.
     covered: usize,
@@ -99,6 +103,21 @@ pub(super) struct State {
 impl State {
     pub(super) fn new(limit: usize) -> Self {
         Self { limit, ..Self::default() }
+    }
+
+    pub(super) fn unread_messages_limit(&self) -> usize {
+        let configured = self.output_limits.subscriber_bytes().unwrap_or(self.max_memory);
+        configured.max(self.limit / QUEUE_DIVISOR)
+    }
+
+    /// Returns the size of an account, without the unread messages that only a raised
+    /// `client-output-buffer-limit` permits. Those would otherwise fill the pool for all clients.
+    fn bytes_in_pool(&self, balance: &Balance) -> usize {
+        let bytes = balance.bytes.load(Relaxed);
+        if balance.consumer != Some(Consumer::UnreadMessages) {
+            return bytes;
+        }
+        bytes - bytes.min(self.unread_messages_limit()).saturating_sub(self.limit / QUEUE_DIVISOR)
     }
 
     pub(super) fn used_by_user(&self) -> BTreeMap<Bytes, usize> {
@@ -127,7 +146,7 @@ impl State {
             reviews_without_progress: 0,
         });
         change(&mut entry);
-        let bytes = balance.bytes.load(Relaxed);
+        let bytes = self.bytes_in_pool(balance);
         entry.counted = if bytes > UNREAD_BYTES_FREE { bytes } else { 0 };
         entry.user = balance.owner().user.clone();
         if entry.counted <= entry.covered || self.can_cover(&entry.user, entry.counted, 0) {
@@ -175,7 +194,7 @@ impl State {
 
     /// Returns whether the pool would cover an account that grows by `more` bytes.
     fn fits(&self, balance: &Balance, more: usize) -> bool {
-        let size = balance.bytes.load(Relaxed) + more;
+        let size = self.bytes_in_pool(balance) + more;
         self.can_cover(&balance.owner().user, size, balance.covered.load(Relaxed))
     }
 

@@ -231,11 +231,33 @@ fn lasting_memory_ends_at_the_ceiling_and_a_refusal_is_noted_once() {
     let pool = Pool::default();
     let account = pool.account_of(Consumer::Subscriptions);
     assert!(account.check_lasting(pool.ceiling() + 1).is_err());
-    assert_eq!([pool.take_refusal(), pool.take_refusal()], [true, false]);
+    assert_eq!(pool.take_refusals(), [Consumer::Subscriptions]);
     let _held = account.charge(pool.ceiling() - 100);
     assert_eq!(account.check_lasting(100), Ok(()));
-    assert!(!pool.take_refusal());
+    assert_eq!(pool.take_refusals(), []);
     assert!(account.check_lasting(101).is_err());
     // One kind of client does not lock out the others.
     assert_eq!(pool.account_of(Consumer::BlockedCommands).check_lasting(1 << 20), Ok(()));
+}
+
+#[test]
+fn each_consumer_names_itself_in_its_refusals() {
+    let pool = pool();
+    for consumer in Consumer::ALL {
+        let error = pool.account_of(consumer).check_lasting(pool.ceiling() + 1).unwrap_err();
+        assert!(error.to_string().contains(consumer.name()), "{error}");
+        assert_eq!(pool.take_refusals(), [consumer]);
+    }
+}
+
+#[test]
+fn a_raised_output_limit_permits_unread_messages_outside_of_the_pool() {
+    let pool = pool();
+    pool.set_max_memory(768 << 20);
+    for (hard, limit, counted) in [("32mb", 64, 500), ("0", 768, 64), ("400mb", 400, 164)] {
+        pool.set_output_limits(pool.output_limits().with(&format!("pubsub {hard} 0 0")).unwrap());
+        let _unread = pool.account_of(Consumer::UnreadMessages).charge(500 * MIB);
+        assert_eq!((pool.unread_messages_limit(), pool.used()), (limit * MIB, counted * MIB));
+    }
+    assert_eq!((pool.queue_limit(), pool.used()), (64 * MIB, 0));
 }

@@ -32,6 +32,7 @@ pub const ALL: &[Definition] = &[
     BACKUP_MAX_AGE,
     ARCHIVE_EVERY,
     ACLLOG_MAX_LEN,
+    CLIENT_OUTPUT_BUFFER_LIMIT,
     LATENCY_MONITOR_THRESHOLD,
     LFU_DECAY_TIME,
     LFU_LOG_FACTOR,
@@ -210,6 +211,14 @@ pub const ACLLOG_MAX_LEN: Definition = Definition::config(
     Target::FrontEnd,
 )
 .kind(Kind::Number { min: 0, max: 10_000 });
+
+/// The limits on unread output, which [`OutputLimits`](crate::buffers::OutputLimits) parses.
+pub const CLIENT_OUTPUT_BUFFER_LIMIT: Definition = Definition::config(
+    "client-output-buffer-limit",
+    "Raises a node's limit on unread pub/sub messages, as in `pubsub 1gb 0 0`. With a size of 0, \
+     that limit equals max-memory. Lower limits, soft limits and other classes have no effect.",
+    Target::FrontEnd,
+);
 
 /// The threshold of the latency monitor.
 pub const LATENCY_MONITOR_THRESHOLD: Definition = Definition::config(

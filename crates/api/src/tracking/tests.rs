@@ -12,7 +12,7 @@ fn taken(queue: &Invalidations) -> Vec<Invalidation> {
 
 #[test]
 fn an_invalidation_waits_for_earlier_reads_and_not_for_later_ones() {
-    let queue = Invalidations::new(Rc::default(), &Pool::default());
+    let queue = Invalidations::new(&Pool::default());
     queue.push(key(b"a"));
     queue.begin_read();
     queue.push(key(b"b"));
@@ -24,7 +24,7 @@ fn an_invalidation_waits_for_earlier_reads_and_not_for_later_ones() {
 
 #[test]
 fn everything_is_invalidated_at_once_and_again_after_a_read_that_was_in_progress() {
-    let queue = Invalidations::new(Rc::default(), &Pool::default());
+    let queue = Invalidations::new(&Pool::default());
     queue.push(Invalidation::All);
     assert_eq!(taken(&queue), [Invalidation::All]);
     queue.begin_read();
@@ -36,37 +36,42 @@ fn everything_is_invalidated_at_once_and_again_after_a_read_that_was_in_progress
 }
 
 #[test]
-fn too_many_invalidations_collapse_into_one_for_the_whole_cache() {
-    let (total, long) = (Rc::new(Cell::new(0)), key(&vec![0; 60_000]));
-    let fill = |count| {
-        let queue = Invalidations::new(Rc::clone(&total), &Pool::default());
-        (0..count).for_each(|_| queue.push(long.clone()));
-        queue
-    };
-    let fitting = INVALIDATION_BYTES_MAX / long.weight();
-    assert_eq!(taken(&fill(fitting)).len(), fitting);
-    assert_eq!(taken(&fill(fitting + 1)), [Invalidation::All]);
-    let many: Vec<_> = (0..100).map(|_| fill(fitting)).collect();
-    assert!(total.get() <= INVALIDATIONS_BYTES_MAX + many.len() * FREE_BYTES);
-    assert_eq!(many[99].take(), Some(Invalidation::All));
-    drop(many);
-    assert_eq!(total.get(), 0);
+fn too_many_invalidations_for_the_pool_collapse_into_one_for_the_whole_cache() {
+    for limit in [80 << 20, 512 << 20] {
+        let (pool, long) = (Pool::with_limit(limit), key(&vec![0; 60_000]));
+        let fill = |count| {
+            let queue = Invalidations::new(&pool);
+            (0..count).for_each(|_| queue.push(long.clone()));
+            queue
+        };
+        let fitting = limit / 16 / long.weight();
+        assert_eq!(taken(&fill(fitting)).len(), fitting);
+        assert_eq!(taken(&fill(fitting + 1)), [Invalidation::All]);
+        let many: Vec<_> = (0..100).map(|_| fill(fitting)).collect();
+        assert!(pool.used() <= limit / 2 + many.len() * FREE_BYTES);
+        assert_eq!(taken(&many[7]).len(), fitting);
+        assert_eq!(many[99].take(), Some(Invalidation::All));
+        drop(many);
+        assert_eq!(pool.used(), 0);
+    }
 }
 
 #[test]
 fn invalidations_count_in_the_buffer_pool_and_stay_below_its_ceiling() {
-    let (pool, long) = (Pool::with_limit(1 << 20), key(&vec![0; 1 << 20]));
-    let queue = Invalidations::new(Rc::default(), &pool);
+    let (pool, long) = (Pool::with_limit(64 << 20), key(&vec![0; 1 << 20]));
+    let queue = Invalidations::new(&pool);
     queue.push(long.clone());
     assert_eq!(pool.used(), long.weight());
-    let others = pool.account().charge(pool.ceiling());
+    // Many small accounts of different users leave nothing that could cover the queue.
+    let small = |user: usize| pool.internal_account(user.to_string().into()).charge(128 << 10);
+    let others = Vec::from_iter((0..pool.ceiling() / (128 << 10)).map(small));
     queue.push(long);
-    assert_eq!((taken(&queue), pool.used()), (vec![Invalidation::All], others.bytes()));
+    assert_eq!((taken(&queue), pool.used()), (vec![Invalidation::All], others.len() * (128 << 10)));
 }
 
 #[test]
 fn a_read_that_delays_an_invalidation_for_a_whole_period_invalidates_the_entire_cache() {
-    let queue = Invalidations::new(Rc::default(), &Pool::default());
+    let queue = Invalidations::new(&Pool::default());
     let key = Invalidation::from_iter([Bytes::from_static(b"k")]);
     let after_period = || {
         queue.limit_delay();

@@ -125,9 +125,8 @@ pub enum WatchRefusal {
     /// [`KEY_BYTES_MAX`](crate::limits::KEY_BYTES_MAX).
     #[error("a key of the range exceeds the maximum allowed size (64 KiB)")]
     KeyTooLong,
-    /// The node has [`WATCHERS_MAX`](crate::limits::WATCHERS_MAX) watchers, or their ranges take
-    /// [`WATCHER_BYTES_MAX`](crate::limits::WATCHER_BYTES_MAX).
-    #[error("this node has too many watchers; cancel some, or use another node")]
+    /// The node's buffer pool has no memory for another watcher.
+    #[error("this node has too many watchers; cancel some, raise max-memory, or use another node")]
     TooMany,
 }
 

@@ -51,7 +51,7 @@ const IGNORED: &str = "\
     *-max-listpack-* *-max-ziplist-* set-max-intset-entries list-compress-depth array-* \
     hll-sparse-max-bytes stream-node-max-* active-* activedefrag activerehashing lazyfree-* hz \
     dynamic-hz io-threads* *[-_]cpulist jemalloc-bg-thread disable-thp oom-score-adj* lookahead \
-    prefetch-batch-max-size tcp-backlog max-new-* client-*-buffer-limit proto-max-bulk-len \
+    prefetch-batch-max-size tcp-backlog max-new-* client-query-buffer-limit proto-max-bulk-len \
     maxmemory-clients maxmemory-eviction-tenacity maxmemory-samples lfu-* shutdown-* \
     logfile log-* syslog-* crash-* pidfile supervised always-show-logo set-proc-title \
     proc-title-template locale-collate ignore-warnings hide-user-data-from-log latency-tracking* \

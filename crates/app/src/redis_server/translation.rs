@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 
 use quorate::address::{self, Address};
 use quorate_api::acl::PLACEHOLDER_PASSWORD_PREFIX;
+use quorate_api::buffers::OutputLimits;
 use quorate_api::limits::DATABASES;
 use quorate_api::settings::{self, Definition, Target};
 use quorate_api::{EvictionPolicy, KeyEvents, size};
@@ -32,7 +33,7 @@ const QUORATE_PORT: u16 = 7400;
 const LOOPBACK: &str = "127.0.0.1";
 const DEFAULT_BIND: &str = "* -::*";
 /// The directives that add to their earlier occurrences.
-const CUMULATIVE: [&str; 2] = ["save", "user"];
+const CUMULATIVE: [&str; 3] = ["client-output-buffer-limit", "save", "user"];
 const LOG_LEVELS: &[(&str, &str)] = &[
     ("debug", "debug"),
     ("verbose", "info"),
@@ -156,6 +157,11 @@ impl RedisConfig {
                 self.flags.put("max-memory-policy", value()?);
             }
             "notify-keyspace-events" => self.shared.key_events = Some(key_events(value()?)?),
+            "client-output-buffer-limit" => {
+                let text = directive.values.join(" ");
+                OutputLimits::default().with(&text)?;
+                self.node_settings.push((settings::CLIENT_OUTPUT_BUFFER_LIMIT.name, text));
+            }
             "databases" => {
                 number(value()?, 1..=DATABASES.into()).map_err(|why| {
                     format!("{why}; to renumber higher databases, use `quorate import --db`")

@@ -57,14 +57,19 @@ pub struct ReportedAlarm {
 }
 
 impl ReportedAlarm {
-    /// Returns one alarm of each kind in `reports`, and prefers the leader's text.
+    /// Returns one alarm of each kind in `reports`, and prefers the leader's text. For
+    /// `buffers-full`, it prefers the longer text of an affected member, which names the limit.
     pub fn among<'a>(reports: &[&'a Report]) -> Vec<&'a Self> {
         let mut reports = reports.to_vec();
         reports.sort_by_key(|report| !report.is_leaders());
         let mut alarms = Vec::<&Self>::new();
         for alarm in reports.into_iter().flat_map(|report| &report.alarms) {
-            if alarms.iter().all(|known| known.kind != alarm.kind) {
+            let Some(known) = alarms.iter_mut().find(|known| known.kind == alarm.kind) else {
                 alarms.push(alarm);
+                continue;
+            };
+            if alarm.is(AlarmKind::BuffersFull) && alarm.text.len() > known.text.len() {
+                *known = alarm;
             }
         }
         alarms
@@ -358,5 +363,25 @@ impl Member {
             }
         }
         Some(member)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_member_that_names_a_full_buffer_overrides_the_other_reports() {
+        let report = |text: &str| {
+            let alarm = |kind: &str| ReportedAlarm {
+                kind: kind.to_owned(),
+                text: text.to_owned(),
+                advice: String::new(),
+            };
+            Report { alarms: vec![alarm("buffers-full"), alarm("disk-full")], ..Report::default() }
+        };
+        let reports = ["full", "full: watchers", "full"].map(report);
+        let alarms = ReportedAlarm::among(&reports.each_ref());
+        assert_eq!(Vec::from_iter(alarms.iter().map(|it| &it.text)), ["full: watchers", "full"]);
     }
 }

@@ -19,7 +19,6 @@ pub(crate) mod table;
 
 use std::sync::{Arc, Weak};
 use std::task::{Context, Waker};
-use std::time::Duration;
 
 use quorate_api::acl::Users;
 use quorate_api::versioned::{KeyRange, RangeRequest, Refusal, Request};
@@ -31,6 +30,7 @@ use self::interval::Interval;
 use self::outage::Outage;
 use self::reader::{Reader, RejectedRead};
 use self::table::{Barrier, Revisions, STEPS_MAX, Table};
+use crate::context::config::Config;
 use crate::context::internal_session::{InternalSession, call};
 use crate::context::local::LocalNode;
 
@@ -63,8 +63,10 @@ pub(crate) struct Watchers {
 }
 
 impl Watchers {
-    pub(crate) fn new(history_time: Duration, progress_interval: Duration) -> Self {
-        Self { table: Table::new(history_time, progress_interval), ..Self::default() }
+    pub(crate) fn new(config: &Config) -> Self {
+        let table =
+            Table::new(config.history_time, config.watch_progress_interval, &config.buffers);
+        Self { table, ..Self::default() }
     }
 
     pub(crate) fn observe(&mut self, replica: &Replica) {

@@ -513,7 +513,7 @@ fn assemble(
     let mut health = start_health(&config, &mut replica);
     let epoch = env.rng.next_u64() & !0xffff_ffff;
     replica.number_from(epoch);
-    let watchers = Watchers::new(config.history_time, config.watch_progress_interval);
+    let watchers = Watchers::new(&config);
     let local = LocalNode {
         identity_changed: tokio::sync::watch::Sender::new(()),
         env: env.clone(),

@@ -7,7 +7,6 @@ use std::task::{Context, Poll};
 
 use quorate_api::Error;
 use quorate_api::acl::{AclVersion, WatchPermissions};
-use quorate_api::limits::WATCHERS_MAX;
 use quorate_api::versioned::watch::{Notice, WatchId, WatchRefusal, WatchRequest, WatchStream};
 
 use crate::clients::watchers::table::{PollResult, StreamId};
@@ -34,10 +33,8 @@ impl NodeStream {
         if replica.is_waiting() {
             return Err(replica.no_leader());
         }
-        if watchers.table.streams() >= WATCHERS_MAX {
-            return Err(Error::Overloaded { reason: WatchRefusal::TooMany.to_string().into() });
-        }
-        let id = watchers.table.open();
+        let overloaded = |why: WatchRefusal| Error::Overloaded { reason: why.to_string().into() };
+        let id = watchers.table.open().map_err(overloaded)?;
         let permissions = WatchPermissions::of(replica.keyspace().users(), acl_version);
         Ok(Self { driver: Rc::clone(driver), id, permissions, outage: None, end: None })
     }

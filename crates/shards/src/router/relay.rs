@@ -15,13 +15,12 @@ use quorate_api::acl::AclVersion;
 use quorate_api::delivery::{Pop, consumes};
 use quorate_api::limits::{OUTPUT_BYTES_PAUSE, UNREAD_BYTES_FREE};
 use quorate_api::scope::{FullScope, ScopedSession};
-use quorate_api::tracking::{INVALIDATIONS_BYTES_MAX, Invalidation, Invalidations, Tracker};
+use quorate_api::tracking::{Invalidation, Invalidations, Tracker};
 use quorate_api::versioned::first;
 use quorate_api::{Answer, Args, Call, Error, Transaction};
 use quorate_env::Env;
 use quorate_env::clock::Sleep;
 use quorate_keyspace::reply_size::bytes_of;
-use quorate_node::shards::ResourceShare;
 use tokio::sync::watch;
 
 use super::client_table::BATCH_BYTES;
@@ -50,9 +49,8 @@ pub(super) fn start(member: &Member, exchange: Arc<Exchange>, returns: PopReturn
     let guard = CloseGuard(exchange);
     let retirement = member.retirement();
     member.spawn(move |env, node| {
-        let share = node.share();
         let relay = Relay::new(env, Box::new(node), Arc::clone(&guard.0), returns);
-        let running = relay.with_memory_share(share).with_retirement(retirement).run();
+        let running = relay.with_retirement(retirement).run();
         Box::pin(async move {
             running.await;
             drop(guard);
@@ -90,10 +88,6 @@ pub(super) struct Relay {
     /// The indexes of the clients to poll for new responses and notifications.
     ready_clients: Vec<usize>,
     events: Vec<(SessionId, Event)>,
-    /// The size of the cache invalidations queued in this relay. The count starts at the other
-    /// local members' share of the node-wide limit, so that this relay can use only its own
-    /// member's share.
-    invalidation_bytes: Rc<Cell<usize>>,
     unanswered_bytes: Rc<Cell<usize>>,
     /// Whether the member had a leader at the last periodic check. Assumed to be true while no
     /// command is blocked.
@@ -170,7 +164,6 @@ impl Relay {
             clients: Vec::new(),
             ready_clients: Vec::new(),
             events: Vec::new(),
-            invalidation_bytes: Rc::default(),
             unanswered_bytes: Rc::default(),
             has_leader: true,
             retirement: None,
@@ -183,14 +176,6 @@ impl Relay {
     /// Makes the relay keep the elements that it sends to a remote router.
     pub(super) fn with_sent_pops(mut self, sent_pops: SentPops) -> Self {
         self.sent_pops = Some(sent_pops);
-        self
-    }
-
-    /// Limits the cache invalidations queued in this relay to the member's `share` of the node-wide
-    /// memory limit.
-    pub(super) fn with_memory_share(self, share: ResourceShare) -> Self {
-        let other_members_bytes = INVALIDATIONS_BYTES_MAX - share.of(INVALIDATIONS_BYTES_MAX);
-        self.invalidation_bytes.set(other_members_bytes);
         self
     }
 
@@ -445,7 +430,7 @@ impl Relay {
             (BoxedRequest::BeginTracking, tracking) => {
                 *tracking = None;
                 let pool = self.exchange.unread_bytes.pool();
-                let queue = Rc::new(Invalidations::new(Rc::clone(&self.invalidation_bytes), pool));
+                let queue = Rc::new(Invalidations::new(pool));
                 let tracker = client.session.track(Rc::clone(&queue));
                 let tracker = tracker.expect("a node that is open can track");
                 let signal = SessionWaker::new(&self.exchange, id.index);

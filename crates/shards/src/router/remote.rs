@@ -95,8 +95,8 @@ pub(crate) async fn serve(
     let ServeContext { worker, mut leaving, retirement, returns } = serve_context;
     let exchange = Arc::new(Exchange::new(node.buffers().internal_account(bytes::Bytes::new())));
     let relay = Relay::new(env.clone(), Box::new(node.clone()), Arc::clone(&exchange), returns)
-        .with_sent_pops(sent_pops);
-    let relay = relay.with_memory_share(node.share()).with_retirement(retirement);
+        .with_sent_pops(sent_pops)
+        .with_retirement(retirement);
     let member_end =
         MemberEnd::new(FramedLink::new(&env, connection, worker), Arc::clone(&exchange));
     let retiring = async {

@@ -126,6 +126,15 @@ fn the_configured_default_user_decides_about_protected_mode_and_the_password() {
 }
 
 #[test]
+fn each_directive_for_output_limits_is_checked_and_applied() {
+    const NAME: &str = "client-output-buffer-limit";
+    let config = translate(&format!("{NAME} pubsub 1gb 0 0;{NAME} normal 0 0 0"), &[]).unwrap();
+    let expected = ["pubsub 1gb 0 0", "normal 0 0 0"].map(|text| (NAME, text.to_owned()));
+    assert_eq!(config.node_settings, expected);
+    assert!(translate(&format!("{NAME} pubsub 1gb"), &[]).err().unwrap().contains("Wrong number"));
+}
+
+#[test]
 fn save_directives_add_up_until_an_empty_one() {
     for (text, expected) in [
         ("", "3600 1 300 100 60 10000"),

@@ -13,7 +13,6 @@ use std::task::{Context, Poll, Waker, ready};
 
 use quorate_api::buffers::Charge;
 use quorate_api::channels::{PubSubQuery, PubSubReply};
-use quorate_api::limits::MESSAGE_BYTES_MAX;
 use quorate_api::{Delivery, Error, Message, Topic, TopicKind};
 use quorate_consensus::planted::{self, PlantedBug};
 use quorate_env::tasks::Job;
@@ -126,7 +125,8 @@ impl State {
     pub(super) fn has_space(&mut self, origin: Origin, message: &Message) -> bool {
         let (queued, added) = (self.queue(origin).bytes, message.weight());
         queued == 0
-            || (queued + added <= MESSAGE_BYTES_MAX && self.queued.check_reply(added).is_ok())
+            || (queued + added <= self.queued.pool().queue_limit()
+                && self.queued.check_reply(added).is_ok())
     }
 
     fn push(&mut self, publication: Publication) {
@@ -241,6 +241,7 @@ impl State {
             && let Some(slowest) = connected.into_iter().max_by_key(|mailbox| mailbox.bytes())
         {
             slowest.disconnect();
+            self.unread.0.note_refusal();
         }
     }
 
@@ -288,6 +289,7 @@ impl Hub {
                 return PubSubReply::Now(Ok(count_reply(count)));
             }
         } else if !state.has_space(Origin::Local, &publication.message) {
+            state.queued.note_refusal();
             let reason = "messages are published faster than this node can deliver them".into();
             return PubSubReply::Now(Err(Error::Overloaded { reason }));
         }
@@ -305,6 +307,7 @@ impl Hub {
         let mut state = self.0.borrow_mut();
         for message in messages {
             if !state.has_space(Origin::Remote, &message) {
+                state.queued.note_refusal();
                 return state.disconnect(traffic, None, "messages arrive too fast to be delivered");
             }
             state.push_remote(message);

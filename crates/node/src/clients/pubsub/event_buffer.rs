@@ -9,7 +9,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use quorate_api::limits::MESSAGE_BYTES_MAX;
 use quorate_consensus::{Index, ResourceShare};
 use quorate_env::Mono;
 use tokio::sync::watch;
@@ -21,7 +20,7 @@ use super::key_events::KeyEvent;
 const RETENTION: Duration = Duration::from_secs(20);
 /// The limit on buffered keyspace events for all shard members of a node together. Above the limit,
 /// a member that exceeds its equal share drops its oldest events.
-const NODE_BYTES_MAX: usize = MESSAGE_BYTES_MAX / 2;
+const NODE_BYTES_MAX: usize = 32 * 1024 * 1024;
 /// A buffered chunk of events, or a batch for a reader, ends once it reaches this size. Positions
 /// count chunks, so all members must use the same value.
 const CHUNK_BYTES: usize = 16 * 1024;

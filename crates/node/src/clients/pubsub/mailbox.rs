@@ -59,10 +59,10 @@ impl UnreadBytes {
         self.0.bytes()
     }
 
-    /// Returns true if unread messages exceed half of the pool, or the pool is above its ceiling.
+    /// Returns true if unread messages exceed their limit, or the pool is above its ceiling.
     /// `being_freed` bytes will be freed soon, and do not count.
     pub(super) fn is_over_limit(&self, being_freed: usize) -> bool {
-        self.bytes().saturating_sub(being_freed) > self.0.pool().limit() / 2
+        self.bytes().saturating_sub(being_freed) > self.0.pool().unread_messages_limit()
             || (being_freed == 0 && self.0.check_reply(0).is_err())
     }
 

@@ -10,8 +10,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::Waker;
 
 use quorate_api::Message;
+use quorate_api::buffers::{Account, Charge};
 use quorate_api::channels::PubSubReply;
-use quorate_api::limits::MESSAGE_BYTES_MAX;
 use quorate_replica::Replica;
 
 use super::directory::TopicDirectory;
@@ -35,13 +35,18 @@ pub(super) struct Shared {
     /// The total size of the keyspace events that this node's shard members have buffered.
     buffered_bytes: Arc<AtomicUsize>,
     messages: VecDeque<Message>,
-    bytes: usize,
+    /// The size of `messages`, in the buffer pool.
+    charge: Charge,
     /// The number of messages that were dropped, for example because the queue was full.
     lost: usize,
     waker: Option<Waker>,
 }
 
 impl RootHub {
+    fn new(account: &Account) -> Self {
+        Self(Arc::new(Mutex::new(Shared { charge: account.charge(0), ..Shared::default() })))
+    }
+
     pub(super) fn lock(&self) -> MutexGuard<'_, Shared> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -60,11 +65,13 @@ impl RootHub {
     /// Queues a message for the root group's hub to publish, or drops it if the queue is full.
     pub(super) fn enqueue(&self, message: Message) {
         let mut shared = self.lock();
-        if shared.bytes > 0 && shared.bytes + message.weight() > MESSAGE_BYTES_MAX {
+        let (account, bytes) = (shared.charge.account(), shared.charge.bytes() + message.weight());
+        if !shared.messages.is_empty() && bytes > account.pool().queue_limit() {
+            account.note_refusal();
             shared.lost += 1;
             return;
         }
-        shared.bytes += message.weight();
+        shared.charge.set(bytes);
         shared.messages.push_back(message);
         let waker = shared.waker.take();
         drop(shared);
@@ -77,7 +84,8 @@ impl RootHub {
 impl Hub {
     /// Returns the handle through which this node's shard members reach this hub.
     pub(crate) fn offer(&self) -> RootHub {
-        self.0.borrow_mut().shard_handle.get_or_insert_default().clone()
+        let state = &mut *self.0.borrow_mut();
+        state.shard_handle.get_or_insert_with(|| RootHub::new(&state.queued)).clone()
     }
 
     /// Makes the hub of a shard member publish through `root`.
@@ -106,7 +114,8 @@ impl Hub {
         shared.directory = self.directory();
         let count = shared.messages.len().min(ITERATION_MESSAGES_MAX);
         let taken = Vec::from_iter(shared.messages.drain(..count));
-        shared.bytes -= taken.iter().map(Message::weight).sum::<usize>();
+        let rest = shared.charge.bytes() - taken.iter().map(Message::weight).sum::<usize>();
+        shared.charge.set(rest);
         let lost = std::mem::take(&mut shared.lost);
         let has_more = !shared.messages.is_empty();
         if !has_more {
@@ -125,15 +134,20 @@ impl Hub {
 
 #[cfg(test)]
 mod tests {
+    use quorate_api::buffers::{Consumer, Pool};
+
     use super::*;
     use crate::clients::pubsub::tests::message;
 
     #[test]
     fn messages_that_overflow_the_queue_to_the_root_group_are_counted_as_lost() {
-        let hub = RootHub::default();
-        let payload = bytes::Bytes::from(vec![0; MESSAGE_BYTES_MAX / 4 - 1024]);
+        let pool = Pool::with_limit(80 << 20);
+        let hub = Hub::new(&pool).offer();
+        let payload = bytes::Bytes::from(vec![0; (10 << 20) - 1024]);
         (0..5).for_each(|_| hub.enqueue(message("c", payload.clone())));
         let shared = hub.lock();
         assert_eq!((shared.messages.len(), shared.lost), (4, 1));
+        assert_eq!(pool.used(), shared.messages.iter().map(Message::weight).sum());
+        assert_eq!(pool.take_refusals(), [Consumer::QueuedMessages]);
     }
 }

@@ -4,9 +4,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::task::{Poll, Wake, Waker};
 
-use quorate_api::buffers::Pool;
+use quorate_api::buffers::{Consumer, Pool};
 use quorate_api::channels::PubSubQuery;
-use quorate_api::limits::{MESSAGE_BYTES_MAX, VALUE_BYTES_MAX};
+use quorate_api::limits::VALUE_BYTES_MAX;
 use quorate_api::{Error, OwnedArgs, Reply, Subscriber, TopicCounts, TopicKind, glob};
 
 use super::delivery::{ITERATION_STEPS, SEARCH_STEPS_MAX};
@@ -166,6 +166,24 @@ fn a_slow_subscriber_is_cut_off_and_the_others_miss_nothing() {
     drop(slow);
     assert_eq!(hub.publish(message("a", "b")), 1);
     assert_eq!(received(&mut quick), ["a=b"]);
+}
+
+#[test]
+fn a_raised_output_limit_keeps_a_slow_subscriber_beyond_the_ceiling_of_the_pool() {
+    let pool = Pool::with_limit(80 << 20);
+    pool.set_output_limits(pool.output_limits().with("pubsub 500mb 0 0").unwrap());
+    let hub = Hub::new(&pool);
+    let mut slow = hub.new_subscriber();
+    slow.subscribe(&[channel("a")]).unwrap();
+    let payload = Bytes::from(vec![b'x'; 1 << 20]);
+    for _ in 0..499 {
+        hub.publish(message("a", payload.clone()));
+    }
+    assert!(!slow.is_cut_off() && !pool.is_over_limit());
+    assert_eq!(pool.take_refusals(), []);
+    hub.publish(message("a", payload));
+    assert!(slow.is_cut_off());
+    assert_eq!(pool.take_refusals(), [Consumer::UnreadMessages]);
 }
 
 #[test]
@@ -441,15 +459,19 @@ fn a_large_fan_out_spans_several_iterations_and_reaches_each_subscriber_once() {
 
 #[test]
 fn a_message_for_which_the_queue_has_no_space_is_refused() {
-    let hub = Hub::default();
-    let mut one = hub.new_subscriber();
-    one.subscribe(&patterns((0..5000).map(|team| format!("*:{team}")))).unwrap();
-    let payload = Bytes::from(vec![0; MESSAGE_BYTES_MAX / 4]);
-    let responses = [(); 4].map(|()| hub.start_publish(message("a", payload.clone())));
-    assert!(matches!(
-        responses,
-        [.., PubSubReply::Later(_), PubSubReply::Now(Err(Error::Overloaded { .. }))]
-    ));
+    for limit in [80 << 20, 256 << 20] {
+        let pool = Pool::with_limit(limit);
+        let hub = Hub::new(&pool);
+        let mut one = hub.new_subscriber();
+        one.subscribe(&patterns((0..5000).map(|team| format!("*:{team}")))).unwrap();
+        let payload = Bytes::from(vec![0; limit / 8]);
+        let responses = [(); 4].map(|()| hub.start_publish(message("a", payload.clone())));
+        assert!(matches!(
+            responses,
+            [.., PubSubReply::Later(_), PubSubReply::Now(Err(Error::Overloaded { .. }))]
+        ));
+        assert_eq!(pool.take_refusals(), [Consumer::QueuedMessages]);
+    }
 }
 
 #[test]

@@ -6,7 +6,7 @@ use quorate_api::limits::KEY_BYTES_MAX;
 use super::*;
 
 fn register(tracking: &mut Tracking) -> (ClientId, Rc<Invalidations>) {
-    let queue = Rc::new(Invalidations::new(Rc::default(), &quorate_api::buffers::Pool::default()));
+    let queue = Rc::new(Invalidations::new(&quorate_api::buffers::Pool::default()));
     (tracking.register(Rc::clone(&queue)), queue)
 }
 

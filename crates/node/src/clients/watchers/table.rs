@@ -28,7 +28,8 @@ use std::rc::Rc;
 use std::task::Waker;
 use std::time::Duration;
 
-use quorate_api::limits::{KEY_BYTES_MAX, WATCHER_BYTES_MAX, WATCHERS_MAX};
+use quorate_api::buffers::{Charge, Consumer, Pool};
+use quorate_api::limits::KEY_BYTES_MAX;
 use quorate_api::versioned::watch::{Notice, WatchId, WatchRefusal, WatchRequest};
 use quorate_env::Mono;
 
@@ -47,6 +48,10 @@ const PROGRESS_PER_RETENTION: u32 = 4;
 pub(super) const STEPS_MAX: usize = 8 * 1024;
 /// The cost of a watcher's state transition, where examining one event costs 1.
 const WATCHER_STEPS: usize = 4;
+/// The estimated memory of a watcher, excluding the keys of its range.
+const WATCHER_BYTES: usize = 512;
+/// The estimated memory of a stream. Even one watcher allocates whole nodes in the stream's trees.
+const STREAM_BYTES: usize = 1024;
 
 /// Identifies a watch stream. IDs are never reused.
 pub(crate) type StreamId = u64;
@@ -161,15 +166,27 @@ pub(crate) struct Table {
     head: i64,
     backlog: Backlog,
     watchers: usize,
-    bytes: usize,
+    /// The memory of all watchers and streams, in the buffer pool.
+    charge: Charge,
     last_serial: u64,
     /// The work done in this event loop iteration, counted against [`STEPS_MAX`].
     pub(super) steps: usize,
 }
 
 impl Table {
-    pub(super) fn new(history_time: Duration, progress_interval: Duration) -> Self {
-        Self { history_time, progress_interval, ..Self::default() }
+    pub(super) fn new(history_time: Duration, progress_interval: Duration, pool: &Pool) -> Self {
+        let charge = pool.account_of(Consumer::Watchers).charge(0);
+        Self { history_time, progress_interval, charge, ..Self::default() }
+    }
+
+    fn reserve(&mut self, bytes: usize) -> Result<(), WatchRefusal> {
+        self.charge.account().check_lasting(bytes).map_err(|_| WatchRefusal::TooMany)?;
+        self.charge.set(self.charge.bytes() + bytes);
+        Ok(())
+    }
+
+    fn release(&mut self, bytes: usize) {
+        self.charge.set(self.charge.bytes() - bytes);
     }
 
     fn progress_every(&self, progress_notify: bool) -> Duration {
@@ -210,10 +227,11 @@ impl Table {
         self.last_serial
     }
 
-    pub(crate) fn open(&mut self) -> StreamId {
+    pub(crate) fn open(&mut self) -> Result<StreamId, WatchRefusal> {
+        self.reserve(STREAM_BYTES)?;
         let id = self.next_serial();
         self.streams.insert(id, Stream::default());
-        id
+        Ok(id)
     }
 
     /// Closes a stream. Its watchers are removed over the following event loop iterations, because
@@ -235,6 +253,7 @@ impl Table {
             } else {
                 if let Some(stream) = self.streams.remove(&id) {
                     assert_eq!(stream.idle, 0, "a removed stream has no watchers in the index");
+                    self.release(STREAM_BYTES);
                 }
                 self.closed.pop();
             }
@@ -255,13 +274,13 @@ impl Table {
         if interval.is_empty() {
             return Err(WatchRefusal::EmptyRange);
         }
-        if self.watchers >= WATCHERS_MAX || self.bytes + interval.bytes() > WATCHER_BYTES_MAX {
-            return Err(WatchRefusal::TooMany);
+        if id.is_some_and(|id| self.watcher_mut((stream_id, id)).is_some()) {
+            return Err(WatchRefusal::DuplicateId);
         }
+        self.reserve(WATCHER_BYTES + interval.bytes())?;
         let progress_at = now + self.progress_every(request.progress_notify);
         let stream = self.streams.get_mut(&stream_id).expect("a stream stays until it is closed");
         let id = match id {
-            Some(id) if stream.watchers.contains_key(&id) => return Err(WatchRefusal::DuplicateId),
             Some(id) => id,
             None => loop {
                 let candidate = stream.next_id;
@@ -272,7 +291,6 @@ impl Table {
             },
         };
         self.watchers += 1;
-        self.bytes += interval.bytes();
         let start = request.start_revision.map(|start| start.max(1));
         let barrier = start.is_none().then(|| Rc::clone(self.next_barrier.get_or_insert_default()));
         self.timers.insert((progress_at, (stream_id, id)));
@@ -317,7 +335,7 @@ impl Table {
         let had_timer = self.timers.remove(&(watcher.progress_at, key));
         assert!(had_timer, "every watcher has a progress timer");
         self.watchers -= 1;
-        self.bytes -= watcher.interval.bytes();
+        self.release(WATCHER_BYTES + watcher.interval.bytes());
         true
     }
 

@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use quorate_api::alarm::{Alarm, AlarmKind, AlarmKinds, AlarmScope};
 use quorate_api::backup::BackupStatus;
+use quorate_api::buffers::{Consumer, Pool};
 use quorate_consensus::NodeId;
 use quorate_env::Mono;
 use quorate_replica::Replica;
@@ -58,7 +59,6 @@ impl Debounce {
             | AlarmKind::NotServing
             | AlarmKind::DiskStalled
             | AlarmKind::OpenFiles => (RAISE_DELAY, Duration::ZERO),
-            AlarmKind::BuffersFull => (Duration::ZERO, REFUSAL_HOLD_TIME),
             AlarmKind::ShardsBlocked => (BLOCKED_RAISE_DELAY, Duration::ZERO),
             _ => (Duration::ZERO, Duration::ZERO),
         };
@@ -105,6 +105,8 @@ pub(crate) struct Alarms {
     raised: Vec<Alarm>,
     /// The lowest `max-memory` among the members at the previous alarm check.
     memory_limit: u64,
+    /// When each consumer of the buffer pool last refused a client, within [`REFUSAL_HOLD_TIME`].
+    refusals: BTreeMap<Consumer, Mono>,
 }
 
 /// Returns the alarm conditions that currently hold on this node, before debouncing.
@@ -130,8 +132,6 @@ fn detect_conditions(
     let lacks_leader = isolation.is_cut_off() && !seen.has(AlarmKind::NotServing);
     seen.add_if(AlarmKind::NoLeader, lacks_leader);
     seen.add_if(AlarmKind::NotCatchingUp, replica.not_catching_up().is_some());
-    // All groups of a node share one pool.
-    seen.add_if(AlarmKind::BuffersFull, !local.is_shard() && local.config.buffers.take_refusal());
     // Only the root group raises these backup alarms. A shard has its own log archive, but the root
     // group manages its backups.
     if let Some(backup) = backup
@@ -198,6 +198,19 @@ impl Alarms {
         &self.raised
     }
 
+    /// Collects the refusals of `pool`, and returns the names of the limits that clients have
+    /// reached recently.
+    fn note_refusals(&mut self, pool: &Pool, now: Mono) -> Vec<&'static str> {
+        self.refusals.retain(|_, at| now.since(*at) < REFUSAL_HOLD_TIME);
+        for consumer in pool.take_refusals() {
+            if self.refusals.insert(consumer, now).is_none() {
+                // Log the alarm even if it is already active, because it names another limit now.
+                self.kinds.entry(AlarmKind::BuffersFull).or_default().1.is_raised = false;
+            }
+        }
+        self.refusals.keys().map(|consumer| consumer.name()).collect()
+    }
+
     /// Periodically re-evaluates all alarms, logs changes, and passes this node's alarms to
     /// `gossip`.
     pub(crate) fn on_tick(
@@ -219,6 +232,13 @@ impl Alarms {
         let backup = backup_status(local, replica, archive);
         let coverage = &archive.coverage;
         let mut seen = detect_conditions(local, replica, isolation, backup.as_ref(), coverage);
+        // All groups of a node share one pool, so only the root group reports its refusals.
+        let refusals = if local.is_shard() {
+            Vec::new()
+        } else {
+            self.note_refusals(&local.config.buffers, now)
+        };
+        seen.add_if(AlarmKind::BuffersFull, !refusals.is_empty());
         let mut own = AlarmKinds::default();
         let obstacle = table.split_obstacle.as_deref().or(table.obstacle.as_deref());
         seen.add_if(AlarmKind::ShardsBlocked, obstacle.is_some());
@@ -230,7 +250,8 @@ impl Alarms {
         if previous_limit < self.memory_limit {
             self.kinds.entry(AlarmKind::MemoryFull).or_default().0 = Debounce::default();
         }
-        let details = messages::Details { archive: &archive, coverage, obstacle };
+        let details =
+            messages::Details { archive: &archive, coverage, obstacle, refusals: &refusals };
         self.raised.clear();
         for kind in AlarmKind::ALL {
             let (debounce, log_state) = self.kinds.entry(kind).or_default();
@@ -275,6 +296,23 @@ mod tests {
     fn an_election_raises_no_alarm_and_a_store_at_its_limit_raises_one() {
         assert_eq!(raised(AlarmKind::NoLeader, &[1, 2, 5, 6, 7, 8]), [7, 8]);
         assert_eq!(raised(AlarmKind::MemoryFull, &[1, 4, 7]), Vec::from_iter(1..10));
+    }
+
+    #[test]
+    fn each_limit_of_the_pool_is_logged_once_and_named_for_five_minutes() {
+        let (mut alarms, pool) = (Alarms::default(), Pool::default());
+        let mut check = |second, refusing: Option<Consumer>| {
+            refusing.into_iter().for_each(|it| pool.account_of(it).note_refusal());
+            let names = alarms.note_refusals(&pool, at(second));
+            let log_state = &mut alarms.kinds.entry(AlarmKind::BuffersFull).or_default().1;
+            (log_state.update(!names.is_empty(), at(second)), names)
+        };
+        assert_eq!(check(0, Some(Consumer::Watchers)), (true, vec!["watchers"]));
+        assert_eq!(check(1, Some(Consumer::Watchers)), (false, vec!["watchers"]));
+        let both = vec!["subscriptions", "watchers"];
+        assert_eq!(check(2, Some(Consumer::Subscriptions)), (true, both));
+        assert_eq!(check(301, None), (false, vec!["subscriptions"]));
+        assert_eq!(check(400, None), (true, vec![]));
     }
 
     #[test]

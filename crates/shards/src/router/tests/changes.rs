@@ -138,7 +138,7 @@ fn a_client_cache_is_invalidated_at_each_route_change_and_tracking_continues() {
     let mut world = Fixture::new(1, 0);
     let mut client = world.open();
     let mut writer = world.open();
-    let queue = Rc::new(Invalidations::new(Rc::default(), &quorate_api::buffers::Pool::default()));
+    let queue = Rc::new(Invalidations::new(&quorate_api::buffers::Pool::default()));
     let mut tracker = client.session.track(Rc::clone(&queue)).unwrap();
     tracker.add_prefixes(&["a".into()]).unwrap();
     tracker.hear_own_writes(false);

@@ -35,7 +35,7 @@ struct Fixture {
 
 impl Fixture {
     fn new() -> Self {
-        let table = Table::new(HISTORY_TIME, Duration::from_secs(5));
+        let table = Table::new(HISTORY_TIME, Duration::from_secs(5), &Pool::with_limit(80 << 20));
         let revisions = Revisions { current: 1, compacted: 0 };
         let mut fixture = Self { table, revisions, ..Self::default() };
         fixture.table.observe(fixture.revisions);
@@ -57,7 +57,7 @@ impl Fixture {
     }
 
     fn open(&mut self) -> StreamId {
-        let stream = self.table.open();
+        let stream = self.table.open().unwrap();
         self.woken.insert(stream, Arc::new(WakeFlag(AtomicBool::new(true))));
         stream
     }
@@ -159,7 +159,10 @@ fn ten_thousand_watchers_share_one_event_and_one_pass() {
     assert_eq!(fixture.catch_up_reads, 1);
     fixture.table.close(stream);
     while fixture.run_iteration() {}
-    assert_eq!((fixture.table.streams(), fixture.table.watchers(), fixture.table.bytes), (0, 0, 0));
+    assert_eq!(
+        (fixture.table.streams(), fixture.table.watchers(), fixture.table.charge.bytes()),
+        (0, 0, 0)
+    );
 }
 
 #[test]
@@ -311,8 +314,20 @@ fn invalid_watchers_and_watchers_above_the_limit_are_rejected() {
     assert_eq!([create(None, b"a", b""), create(None, b"a", b"")], [Ok(0), Ok(2)]);
     assert_eq!(create(None, b"b", b"b"), Err(WatchRefusal::EmptyRange));
     assert_eq!(create(None, &vec![1; KEY_BYTES_MAX + 1], b""), Err(WatchRefusal::KeyTooLong));
-    (3..WATCHERS_MAX).for_each(|_| assert!(create(None, b"a", b"").is_ok()));
+    // The ceiling of the fixture's pool is 120 MiB, and the range of a key ends one byte later.
+    let fitting = ((120 << 20) - STREAM_BYTES) / (WATCHER_BYTES + 3);
+    let created = 3 + (0..2 * fitting).take_while(|_| create(None, b"a", b"").is_ok()).count();
+    assert!((fitting..fitting + 64).contains(&created), "the pool counts in steps: {created}");
     assert_eq!(create(None, b"a", b""), Err(WatchRefusal::TooMany));
+    assert_eq!(fixture.table.open(), Err(WatchRefusal::TooMany));
+    let pool = fixture.table.charge.account().pool().clone();
+    assert_eq!(pool.take_refusals(), [Consumer::Watchers]);
+
+    fixture.table.close(stream);
+    while fixture.table.work() {
+        fixture.table.steps = 0;
+    }
+    assert_eq!(fixture.table.charge.bytes(), 0);
 }
 
 /// The randomized test's model of a watcher: its request, and the revision up to which it has

@@ -18,6 +18,8 @@ pub(super) struct Details<'a> {
     pub(super) coverage: &'a Coverage,
     /// The reason why a shard split or move is blocked.
     pub(super) obstacle: Option<&'a str>,
+    /// The limits of this node's buffer pool that clients have reached recently.
+    pub(super) refusals: &'a [&'a str],
 }
 
 /// Builds the message and advice for the alarm `kind`, which the members `raisers` have raised.
@@ -92,12 +94,26 @@ fn names(replica: &Replica, nodes: &[NodeId]) -> Vec<String> {
     names
 }
 
+/// Describes the alarm `buffers-full`. The node `own` knows only its own `refusals`.
+fn buffers_full(who: &str, own: &str, refusals: &[&str]) -> (String, String) {
+    let mut cause = format!(
+        "clients of {who} were refused or disconnected in the last five minutes for lack of buffer \
+         memory"
+    );
+    if !refusals.is_empty() {
+        cause += &format!(": {own} has reached its limit on {}", refusals.join(" and "));
+    }
+    let advice = "raise max-memory, or use more nodes; for slow subscribers, raise \
+                  client-output-buffer-limit";
+    (cause, advice.to_owned())
+}
+
 /// Returns the alarm's cause and the advice for the operator. `members` names the affected members.
 fn cause_and_advice(
     kind: AlarmKind,
     members: &[String],
     (local, replica, gossip): (&LocalNode, &Replica, &Gossip),
-    Details { archive, coverage, obstacle }: Details<'_>,
+    Details { archive, coverage, obstacle, refusals }: Details<'_>,
 ) -> (String, String) {
     let who = &members.join(", ");
     let plain = |cause: &str, advice: &str| (cause.to_owned(), advice.to_owned());
@@ -129,13 +145,7 @@ fn cause_and_advice(
             format!("too many files are open on {who}, so the Raft log can't be written"),
             format!("close connections to {who}, or raise the limit (ulimit -Hn, LimitNOFILE)"),
         ),
-        AlarmKind::BuffersFull => (
-            format!(
-                "the buffer pool of {who} was full in the last five minutes, so blocking commands \
-                 or subscriptions were refused"
-            ),
-            "raise max-memory, wait on fewer keys or channels, or use more nodes".to_owned(),
-        ),
+        AlarmKind::BuffersFull => buffers_full(who, &replica.name_of(replica.node()), refusals),
         AlarmKind::ScriptBusy => plain(
             &format!("a script has run for too long on {who}"),
             "send SCRIPT KILL to any node",
