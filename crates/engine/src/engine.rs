@@ -9,6 +9,7 @@ use bytes::{Bytes, BytesMut};
 
 use crate::background::Background;
 use crate::patch::{Patch, Patched};
+use crate::way::Direction;
 use crate::work::FetchResult;
 
 /// An engine error. None of these is sent to a client, and the replica stops after a failure.
@@ -61,6 +62,9 @@ pub type Visitor<'a> = &'a mut dyn FnMut(&[u8], &FoundValue<'_>) -> ControlFlow<
 /// Called for each step of a count; a step is about as much work as visiting a record. An error
 /// ends the count.
 pub type Step<'a> = &'a mut dyn FnMut() -> Result<(), EngineError>;
+
+/// A copy of a record's key, and its value.
+pub type OwnedRecord = (Vec<u8>, Bytes);
 
 /// A value that was found: borrowed from an engine that has it in memory, or owned when it had to
 /// be read.
@@ -225,18 +229,22 @@ pub trait Reader {
         &self,
         from: &[u8],
         to: &[u8],
-        mut before: usize,
-    ) -> Result<Option<(Vec<u8>, Bytes)>, EngineError> {
-        let mut found = None;
-        self.visit(from, to, &mut |key, value| {
-            if before > 0 {
-                before -= 1;
-                return ControlFlow::Continue(());
-            }
-            found = Some((key.to_vec(), value.to_bytes()));
-            ControlFlow::Break(())
-        })?;
-        Ok(found)
+        before: usize,
+    ) -> Result<Option<OwnedRecord>, EngineError> {
+        Direction::Up.nth_visited(self, (from, to), before)
+    }
+
+    /// As [`Reader::nth`], in descending order.
+    ///
+    /// # Errors
+    /// As [`Reader::visit`].
+    fn nth_back(
+        &self,
+        from: &[u8],
+        to: &[u8],
+        before: usize,
+    ) -> Result<Option<OwnedRecord>, EngineError> {
+        Direction::Back.nth_visited(self, (from, to), before)
     }
 
     /// How many records there are with `from <= key < to` (`to` empty: to the end). An engine may
@@ -248,11 +256,20 @@ pub trait Reader {
         count_visited(step, |visitor| self.visit(from, to, visitor))
     }
 
+    /// Adds up the values of the records with `from <= key < to` (`to` empty: to the end), each of
+    /// which is a big-endian `u64`. An engine may add many in one step. The sum wraps around.
+    ///
+    /// # Errors
+    /// As [`Reader::count`], or a value does not have eight bytes.
+    fn sum(&self, from: &[u8], to: &[u8], step: Step<'_>) -> Result<u64, EngineError> {
+        sum_visited(step, |visitor| self.visit(from, to, visitor))
+    }
+
     /// The first record at or after `from` and before `to` (`to` empty: to the end).
     ///
     /// # Errors
     /// As [`Reader::visit`].
-    fn first(&self, from: &[u8], to: &[u8]) -> Result<Option<(Vec<u8>, Bytes)>, EngineError> {
+    fn first(&self, from: &[u8], to: &[u8]) -> Result<Option<OwnedRecord>, EngineError> {
         self.nth(from, to, 0)
     }
 
@@ -260,14 +277,33 @@ pub trait Reader {
     ///
     /// # Errors
     /// As [`Reader::visit`].
-    fn last(&self, from: &[u8], to: &[u8]) -> Result<Option<(Vec<u8>, Bytes)>, EngineError> {
-        let mut found = None;
-        self.visit_back(from, to, &mut |key, value| {
-            found = Some((key.to_vec(), value.to_bytes()));
-            ControlFlow::Break(())
-        })?;
-        Ok(found)
+    fn last(&self, from: &[u8], to: &[u8]) -> Result<Option<OwnedRecord>, EngineError> {
+        self.nth_back(from, to, 0)
     }
+}
+
+/// Adds the big-endian `value` to `sum`, for [`Reader::sum`].
+#[inline]
+pub(crate) fn add_value(sum: u64, value: &[u8]) -> Result<u64, EngineError> {
+    match value.try_into() {
+        Ok(number) => Ok(sum.wrapping_add(u64::from_be_bytes(number))),
+        Err(_) => Err(EngineError::Damage("a stored count does not have eight bytes".to_owned())),
+    }
+}
+
+/// Adds up the values that `visit` yields, and calls `step` once for each.
+pub(crate) fn sum_visited(
+    step: Step<'_>,
+    visit: impl FnOnce(Visitor<'_>) -> Result<(), EngineError>,
+) -> Result<u64, EngineError> {
+    let mut sum = Ok(0);
+    visit(&mut |_, value| {
+        if let Ok(before) = sum {
+            sum = step().and_then(|()| add_value(before, value));
+        }
+        if sum.is_ok() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+    })?;
+    sum
 }
 
 /// Counts the records that `visit` yields, and calls `step` once for each.
@@ -552,12 +588,25 @@ impl<E: Reader + ?Sized> Reader for Box<E> {
         from: &[u8],
         to: &[u8],
         before: usize,
-    ) -> Result<Option<(Vec<u8>, Bytes)>, EngineError> {
+    ) -> Result<Option<OwnedRecord>, EngineError> {
         (**self).nth(from, to, before)
+    }
+
+    fn nth_back(
+        &self,
+        from: &[u8],
+        to: &[u8],
+        before: usize,
+    ) -> Result<Option<OwnedRecord>, EngineError> {
+        (**self).nth_back(from, to, before)
     }
 
     fn count(&self, from: &[u8], to: &[u8], step: Step<'_>) -> Result<u64, EngineError> {
         (**self).count(from, to, step)
+    }
+
+    fn sum(&self, from: &[u8], to: &[u8], step: Step<'_>) -> Result<u64, EngineError> {
+        (**self).sum(from, to, step)
     }
 }
 

@@ -3,7 +3,9 @@
 
 use std::sync::{Arc, Mutex, PoisonError};
 
-use crate::engine::{DeferReason, Engine, EngineError, FoundValue, Reader, View, Visitor};
+use crate::engine::{
+    DeferReason, Engine, EngineError, FoundValue, OwnedRecord, Reader, Step, View, Visitor,
+};
 
 /// Holds the engine once the trial has ended.
 #[derive(Default)]
@@ -74,6 +76,32 @@ impl Reader for BorrowedEngine {
 
     fn visit_back(&self, from: &[u8], to: &[u8], visitor: Visitor<'_>) -> Result<(), EngineError> {
         self.resident()?.visit_back(from, to, visitor)
+    }
+
+    fn nth(
+        &self,
+        from: &[u8],
+        to: &[u8],
+        before: usize,
+    ) -> Result<Option<OwnedRecord>, EngineError> {
+        self.resident()?.nth(from, to, before)
+    }
+
+    fn nth_back(
+        &self,
+        from: &[u8],
+        to: &[u8],
+        before: usize,
+    ) -> Result<Option<OwnedRecord>, EngineError> {
+        self.resident()?.nth_back(from, to, before)
+    }
+
+    fn count(&self, from: &[u8], to: &[u8], step: Step<'_>) -> Result<u64, EngineError> {
+        self.resident()?.count(from, to, step)
+    }
+
+    fn sum(&self, from: &[u8], to: &[u8], step: Step<'_>) -> Result<u64, EngineError> {
+        self.resident()?.sum(from, to, step)
     }
 }
 

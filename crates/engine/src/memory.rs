@@ -12,6 +12,7 @@
 //!
 //! The engine never touches a disk. Its durability comes from the log and from snapshots.
 
+mod blocks;
 mod cells;
 mod defragment;
 mod expect;
@@ -47,7 +48,9 @@ pub(crate) use self::tombstone::is_gone;
 use self::tree::Tree;
 use self::undo::UndoLog;
 use self::value::NewValue;
-use crate::engine::{Engine, EngineError, EngineStats, FoundValue, Reader, Step, View, Visitor};
+use crate::engine::{
+    Engine, EngineError, EngineStats, FoundValue, OwnedRecord, Reader, Step, View, Visitor,
+};
 use crate::patch::Patch;
 use crate::read_only::ReadOnlyCopy;
 
@@ -173,12 +176,25 @@ impl Reader for MemoryEngine {
         from: &[u8],
         to: &[u8],
         before: usize,
-    ) -> Result<Option<(Vec<u8>, Bytes)>, EngineError> {
+    ) -> Result<Option<OwnedRecord>, EngineError> {
         Ok(self.tree.nth(from, to, before))
     }
 
+    fn nth_back(
+        &self,
+        from: &[u8],
+        to: &[u8],
+        before: usize,
+    ) -> Result<Option<OwnedRecord>, EngineError> {
+        Ok(self.tree.nth_back(from, to, before))
+    }
+
     fn count(&self, from: &[u8], to: &[u8], step: Step<'_>) -> Result<u64, EngineError> {
-        self.tree.count(from, to, step)
+        blocks::count(self.tree.root(), from, to, step)
+    }
+
+    fn sum(&self, from: &[u8], to: &[u8], step: Step<'_>) -> Result<u64, EngineError> {
+        blocks::sum(self.tree.root(), from, to, step)
     }
 }
 
@@ -344,8 +360,32 @@ impl Reader for MemoryView {
         Ok(())
     }
 
+    fn nth(
+        &self,
+        from: &[u8],
+        to: &[u8],
+        before: usize,
+    ) -> Result<Option<OwnedRecord>, EngineError> {
+        Ok(self.root.as_ref().and_then(|root| tree::nth(root, from, to, before)))
+    }
+
+    fn nth_back(
+        &self,
+        from: &[u8],
+        to: &[u8],
+        before: usize,
+    ) -> Result<Option<OwnedRecord>, EngineError> {
+        let Some(root) = &self.root else { return Ok(None) };
+        let to = (!to.is_empty()).then(|| tree::start(root, to));
+        Ok(visit::nth_back(root, from, to, before).map(|(record, _)| record))
+    }
+
     fn count(&self, from: &[u8], to: &[u8], step: Step<'_>) -> Result<u64, EngineError> {
-        self.root.as_ref().map_or(Ok(0), |root| tree::count(root, from, to, step))
+        self.root.as_ref().map_or(Ok(0), |root| blocks::count(root, from, to, step))
+    }
+
+    fn sum(&self, from: &[u8], to: &[u8], step: Step<'_>) -> Result<u64, EngineError> {
+        self.root.as_ref().map_or(Ok(0), |root| blocks::sum(root, from, to, step))
     }
 }
 

@@ -3,7 +3,9 @@
 use bytes::Bytes;
 
 use crate::background::Background;
-use crate::engine::{Engine, EngineError, EngineStats, FoundValue, Reader, Step, View, Visitor};
+use crate::engine::{
+    Engine, EngineError, EngineStats, FoundValue, OwnedRecord, Reader, Step, View, Visitor,
+};
 use crate::work::FetchResult;
 
 /// The engine-specific part of a read-only copy. The methods correspond to methods of [`Engine`].
@@ -69,8 +71,30 @@ impl<S: CopyState> Reader for ReadOnlyCopy<S> {
         self.state.visit_back(from, to, visitor)
     }
 
+    fn nth(
+        &self,
+        from: &[u8],
+        to: &[u8],
+        before: usize,
+    ) -> Result<Option<OwnedRecord>, EngineError> {
+        self.state.nth(from, to, before)
+    }
+
+    fn nth_back(
+        &self,
+        from: &[u8],
+        to: &[u8],
+        before: usize,
+    ) -> Result<Option<OwnedRecord>, EngineError> {
+        self.state.nth_back(from, to, before)
+    }
+
     fn count(&self, from: &[u8], to: &[u8], step: Step<'_>) -> Result<u64, EngineError> {
         self.state.count(from, to, step)
+    }
+
+    fn sum(&self, from: &[u8], to: &[u8], step: Step<'_>) -> Result<u64, EngineError> {
+        self.state.sum(from, to, step)
     }
 }
 

@@ -10,7 +10,8 @@ use bytes::{Bytes, BytesMut};
 
 use crate::cursor::Cursor;
 use crate::engine::{
-    ChangeVisitor, DeferReason, Engine, EngineError, EngineStats, FoundValue, Reader, View, Visitor,
+    ChangeVisitor, DeferReason, Engine, EngineError, EngineStats, FoundValue, OwnedRecord, Reader,
+    Step, View, Visitor, count_visited, sum_visited,
 };
 use crate::gaps::{GapFinder, Gaps};
 use crate::memory::{MemoryEngine, is_gone};
@@ -124,6 +125,16 @@ impl ScratchEngine {
         Ok(())
     }
 
+    /// True if the trial has written nothing in this range, so that the view alone can serve it.
+    fn is_untouched(&self, from: &[u8], to: &[u8]) -> Result<bool, EngineError> {
+        let mut is_untouched = !self.redirect.as_ref().is_some_and(|it| it.overlaps(from, to));
+        self.written.visit(from, to, &mut |_, _| {
+            is_untouched = false;
+            ControlFlow::Break(())
+        })?;
+        Ok(is_untouched)
+    }
+
     fn visit_either(
         &self,
         way: Direction,
@@ -132,6 +143,9 @@ impl ScratchEngine {
     ) -> Result<(), EngineError> {
         if !to.is_empty() && from >= to {
             return Ok(());
+        }
+        if self.is_untouched(from, to)? {
+            return way.visit(&self.view, (from, to), visitor);
         }
         self.refuse_diverted(|redirect| redirect.overlaps(from, to))?;
         let known = self.gaps.borrow().known();
@@ -218,6 +232,44 @@ impl Reader for ScratchEngine {
 
     fn visit_back(&self, from: &[u8], to: &[u8], visitor: Visitor<'_>) -> Result<(), EngineError> {
         self.visit_either(Direction::Back, (from, to), visitor)
+    }
+
+    fn nth(
+        &self,
+        from: &[u8],
+        to: &[u8],
+        before: usize,
+    ) -> Result<Option<OwnedRecord>, EngineError> {
+        if before > 0 && self.is_untouched(from, to)? {
+            return self.view.nth(from, to, before);
+        }
+        Direction::Up.nth_visited(self, (from, to), before)
+    }
+
+    fn nth_back(
+        &self,
+        from: &[u8],
+        to: &[u8],
+        before: usize,
+    ) -> Result<Option<OwnedRecord>, EngineError> {
+        if before > 0 && self.is_untouched(from, to)? {
+            return self.view.nth_back(from, to, before);
+        }
+        Direction::Back.nth_visited(self, (from, to), before)
+    }
+
+    fn count(&self, from: &[u8], to: &[u8], step: Step<'_>) -> Result<u64, EngineError> {
+        if self.is_untouched(from, to)? {
+            return self.view.count(from, to, step);
+        }
+        count_visited(step, |visitor| self.visit(from, to, visitor))
+    }
+
+    fn sum(&self, from: &[u8], to: &[u8], step: Step<'_>) -> Result<u64, EngineError> {
+        if self.is_untouched(from, to)? {
+            return self.view.sum(from, to, step);
+        }
+        sum_visited(step, |visitor| self.visit(from, to, visitor))
     }
 }
 

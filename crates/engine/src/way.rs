@@ -1,8 +1,9 @@
 //! Defines the direction of a range scan: ascending or descending.
 
 use std::cmp::Ordering;
+use std::ops::ControlFlow;
 
-use crate::engine::{EngineError, Reader, Visitor};
+use crate::engine::{EngineError, OwnedRecord, Reader, Visitor};
 
 /// The direction of a scan.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -34,6 +35,25 @@ impl Direction {
             Self::Up => reader.visit(from, to, visitor),
             Self::Back => reader.visit_back(from, to, visitor),
         }
+    }
+
+    /// Skips `before` records in this direction by visiting each, and returns the next record.
+    pub(crate) fn nth_visited(
+        self,
+        reader: &(impl Reader + ?Sized),
+        range: (&[u8], &[u8]),
+        mut before: usize,
+    ) -> Result<Option<OwnedRecord>, EngineError> {
+        let mut found = None;
+        self.visit(reader, range, &mut |key, value| {
+            if before > 0 {
+                before -= 1;
+                return ControlFlow::Continue(());
+            }
+            found = Some((key.to_vec(), value.to_bytes()));
+            ControlFlow::Break(())
+        })?;
+        Ok(found)
     }
 
     /// Shortens a range to what comes after `key`, which was just visited.

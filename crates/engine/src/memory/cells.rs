@@ -69,6 +69,21 @@ impl Cells {
         &self.bytes[self.start(at)..self.value_range(at).start]
     }
 
+    /// Copies the suffix at `at` to the start of `target` and returns its length, unless `target`
+    /// is too short. The rest of `target` may be overwritten too.
+    #[inline]
+    pub(super) fn copy_suffix(&self, at: usize, target: &mut [u8]) -> Option<usize> {
+        /// A copy of this fixed length needs no call into the C library.
+        const BLOCK_BYTES: usize = 32;
+        let suffix = self.suffix(at);
+        let block = self.bytes[self.start(at)..].first_chunk::<BLOCK_BYTES>();
+        match (block, target.first_chunk_mut()) {
+            (Some(block), Some(target)) if suffix.len() <= BLOCK_BYTES => *target = *block,
+            _ => target.get_mut(..suffix.len())?.copy_from_slice(suffix),
+        }
+        Some(suffix.len())
+    }
+
     /// The value at `at`.
     #[inline]
     pub(super) fn value(&self, at: usize) -> &[u8] {

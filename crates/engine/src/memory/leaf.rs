@@ -116,7 +116,7 @@ impl Leaf {
     }
 
     /// The value at `at`.
-    #[inline]
+    #[inline(always)]
     pub(super) fn value(&self, at: usize) -> FoundValue<'_> {
         match self.values.get(at) {
             Some(value) => value.lend(),

@@ -15,7 +15,7 @@ use super::reclaim::ReclaimQueue;
 use super::sizes::LEAF_MAX;
 use super::value::{NewValue, SMALL_BYTES_MAX, Value};
 use super::visit::{self, Start, VisitEnd};
-use crate::engine::{EngineError, FoundValue, Step, Visitor};
+use crate::engine::{FoundValue, OwnedRecord, Visitor};
 
 /// A persistent B+tree: cloning the root freezes it.
 #[derive(Debug)]
@@ -72,7 +72,7 @@ impl Tree {
         self.remember(visit::back(&self.root, from, to, visitor));
     }
 
-    pub(super) fn nth(&self, from: &[u8], to: &[u8], before: usize) -> Option<(Vec<u8>, Bytes)> {
+    pub(super) fn nth(&self, from: &[u8], to: &[u8], before: usize) -> Option<OwnedRecord> {
         let probe = SearchKey::new(from);
         let guess = self.paths.find(probe.hash());
         let is_right = |path: &Path| {
@@ -84,14 +84,18 @@ impl Tree {
             super::expect::expect_counted(&self.root, path, before);
             path.ending(level, leaf.cells().rank(from))
         });
-        let (leaf, at, path) = visit::nth(&self.root, start, before)?;
-        let key = Some(leaf.key(at)).filter(|key| to.is_empty() || key.as_slice() < to)?;
-        self.paths.set(hash_of(&key), path);
-        Some((key, leaf.value(at).into_bytes()))
+        visit::nth(&self.root, start, to, before).map(|found| self.remember_record(found))
     }
 
-    pub(super) fn count(&self, from: &[u8], to: &[u8], step: Step<'_>) -> Result<u64, EngineError> {
-        count(&self.root, from, to, step)
+    pub(super) fn nth_back(&self, from: &[u8], to: &[u8], before: usize) -> Option<OwnedRecord> {
+        let to = (!to.is_empty()).then(|| self.start(to));
+        visit::nth_back(&self.root, from, to, before).map(|found| self.remember_record(found))
+    }
+
+    /// Remembers the path to a record that was found, because that record is often changed next.
+    fn remember_record(&self, (record, path): (OwnedRecord, Path)) -> OwnedRecord {
+        self.paths.set(hash_of(&record.0), path);
+        record
     }
 
     fn start<'k>(&self, key: &'k [u8]) -> Start<'k> {
@@ -284,16 +288,11 @@ pub(super) fn start<'k>(root: &Node, key: &'k [u8]) -> Start<'k> {
     (key, search(root, &SearchKey::new(key)).path)
 }
 
-pub(super) fn count(
-    root: &Node,
-    from: &[u8],
-    to: &[u8],
-    step: Step<'_>,
-) -> Result<u64, EngineError> {
-    if !to.is_empty() && to <= from {
-        return Ok(0);
-    }
-    visit::count(root, Some(start(root, from)), (!to.is_empty()).then(|| start(root, to)), step)
+/// As [`Tree::nth`], below `root`.
+pub(super) fn nth(root: &Node, from: &[u8], to: &[u8], before: usize) -> Option<OwnedRecord> {
+    let FoundLeaf { leaf, path, level } = search(root, &SearchKey::new(from));
+    let start = path.ending(level, leaf.cells().rank(from));
+    visit::nth(root, start, to, before).map(|(record, _)| record)
 }
 
 /// The leaf to which a key belongs.

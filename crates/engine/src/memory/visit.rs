@@ -6,7 +6,7 @@ use super::fingerprint::hash_of;
 use super::leaf::Leaf;
 use super::node::Node;
 use super::path::Path;
-use crate::engine::{EngineError, Step, Visitor};
+use crate::engine::{OwnedRecord, Visitor};
 
 /// Keys up to this length are put together on the stack.
 const STACK_KEY_BYTES: usize = 96;
@@ -32,37 +32,34 @@ pub(super) fn back(
     back_below(root, from, to, visitor).break_value()?
 }
 
-/// Skips `before` records, starting at the path `from`. Returns the leaf, index and path of the
-/// next record. Leaves in between are only counted.
-pub(super) fn nth(root: &Node, from: Path, mut before: usize) -> Option<(&Leaf, usize, Path)> {
-    nth_below(root, from, &mut before)
+/// Skips `before` records, starting at the path `from`. Returns the next record and its path, if it
+/// is before `to` (`to` empty: to the end). Leaves in between are only counted.
+pub(super) fn nth(
+    root: &Node,
+    from: Path,
+    to: &[u8],
+    mut before: usize,
+) -> Option<(OwnedRecord, Path)> {
+    let (leaf, at, path) = nth_below(root, from, &mut before)?;
+    let key = leaf.key(at);
+    (to.is_empty() || key.as_slice() < to).then(|| ((key, leaf.value(at).into_bytes()), path))
 }
 
-/// Counts the records from `from` on and before `to`, a leaf in each step. `None` is no bound.
-pub(super) fn count(
-    node: &Node,
-    mut from: Option<Start<'_>>,
-    mut to: Option<Start<'_>>,
-    step: Step<'_>,
-) -> Result<u64, EngineError> {
-    match node {
-        Node::Inner(inner) => {
-            let first = descend(&mut from).unwrap_or(0);
-            let last = descend(&mut to).unwrap_or(inner.len() - 1);
-            let child = |at| count(inner.child(at), from.take(), to.filter(|_| at == last), step);
-            (first..=last).map(child).sum()
-        }
-        Node::Leaf(leaf) => {
-            step()?;
-            let rank = |(key, _)| leaf.cells().rank(key);
-            Ok((to.map_or(leaf.len(), rank) - from.map_or(0, rank)) as u64)
-        }
-    }
+/// As [`nth`], in descending order among the records before `to` (no `to`: from the end).
+pub(super) fn nth_back(
+    root: &Node,
+    from: &[u8],
+    to: Option<Start<'_>>,
+    mut before: usize,
+) -> Option<(OwnedRecord, Path)> {
+    let (leaf, at, path) = nth_back_below(root, to, &mut before)?;
+    let key = leaf.key(at);
+    (key.as_slice() >= from).then(|| ((key, leaf.value(at).into_bytes()), path))
 }
 
 /// Returns the index of the child that `start` leads to, and advances `start` by one level.
 #[inline]
-fn descend(start: &mut Option<Start<'_>>) -> Option<usize> {
+pub(super) fn descend(start: &mut Option<Start<'_>>) -> Option<usize> {
     start.as_mut().map(|(_, path)| path.next_place())
 }
 
@@ -93,6 +90,31 @@ fn nth_below<'a>(
     }
 }
 
+fn nth_back_below<'a>(
+    node: &'a Node,
+    mut to: Option<Start<'_>>,
+    before: &mut usize,
+) -> Option<(&'a Leaf, usize, Path)> {
+    match node {
+        Node::Inner(inner) => {
+            let last = descend(&mut to).unwrap_or(inner.len() - 1);
+            (0..last + 1).rev().find_map(|place| {
+                let (leaf, at, path) = nth_back_below(inner.child(place), to.take(), before)?;
+                Some((leaf, at, path.below(place)))
+            })
+        }
+        Node::Leaf(leaf) => {
+            let end = to.map_or(leaf.len(), |(key, _)| leaf.cells().rank(key));
+            if end <= *before {
+                *before -= end;
+                return None;
+            }
+            let at = end - 1 - *before;
+            Some((leaf, at, Path::default().below(at)))
+        }
+    }
+}
+
 fn up_below(
     node: &Node,
     mut from: Option<Start<'_>>,
@@ -108,7 +130,9 @@ fn up_below(
             // For most leaves, the prefix shows that all their records are before `to`.
             let prefix = leaf.cells().prefix();
             let all_within = to.is_empty() || prefix < to.get(..prefix.len()).unwrap_or(to);
-            show(leaf, first..leaf.len(), |key| all_within || key < to, visitor)
+            let end = if all_within { leaf.len() } else { leaf.cells().rank(to) };
+            show(leaf, first..end, visitor)?;
+            if end < leaf.len() { ControlFlow::Break(None) } else { ControlFlow::Continue(()) }
         }
     }
 }
@@ -128,18 +152,18 @@ fn back_below(
         }
         Node::Leaf(leaf) => {
             let end = to.map_or(leaf.len(), |(key, _)| leaf.cells().rank(key));
-            let all_within = leaf.cells().prefix() >= from;
-            show(leaf, (0..end).rev(), |key| all_within || key >= from, visitor)
+            let first = if leaf.cells().prefix() >= from { 0 } else { leaf.cells().rank(from) };
+            show(leaf, (first..end).rev(), visitor)?;
+            if first > 0 { ControlFlow::Break(None) } else { ControlFlow::Continue(()) }
         }
     }
 }
 
-/// Passes the records at the indexes in `places` to the visitor, until one is outside of the range.
+/// Passes the records at the indexes in `places` to the visitor.
 #[inline]
 fn show(
     leaf: &Leaf,
     places: impl Iterator<Item = usize>,
-    is_within: impl Fn(&[u8]) -> bool,
     visitor: Visitor<'_>,
 ) -> ControlFlow<VisitEnd> {
     let prefix = leaf.cells().prefix();
@@ -148,19 +172,16 @@ fn show(
         target.copy_from_slice(prefix);
     }
     for at in places {
-        let suffix = leaf.cells().suffix(at);
-        let key: &[u8] = if let Some(key) = short.get_mut(..prefix.len() + suffix.len()) {
-            key.split_at_mut(prefix.len()).1.copy_from_slice(suffix);
+        let rest = short.get_mut(prefix.len()..).unwrap_or_default();
+        let len = leaf.cells().copy_suffix(at, rest).map(|len| prefix.len() + len);
+        let key = if let Some(key) = len.and_then(|len| short.get(..len)) {
             key
         } else {
             long.clear();
             long.extend_from_slice(prefix);
-            long.extend_from_slice(suffix);
+            long.extend_from_slice(leaf.cells().suffix(at));
             &long
         };
-        if !is_within(key) {
-            return ControlFlow::Break(None);
-        }
         if visitor(key, &leaf.value(at)).is_break() {
             return ControlFlow::Break(Some((hash_of(key), Path::default().below(at))));
         }

@@ -202,12 +202,13 @@ pub fn a_visit_ends_where_the_visitor_says(open: OpenFn<'_>) {
     }
 }
 
-/// [`Reader::count`] keeps to its bounds, and the error of a step ends it.
+/// [`Reader::count`], [`Reader::sum`] and skips in both directions keep to their bounds, and the
+/// error of a step ends a count or a sum.
 pub fn a_count_is_that_of_a_visit_and_ends_with_its_steps(open: OpenFn<'_>) {
     let mut engine = open();
     let key = |number: u64| number.to_be_bytes();
     for number in (0..12_000).step_by(2) {
-        engine.put_copy(&key(number), b"v").expect("put");
+        engine.put_copy(&key(number), &key(number)).expect("put");
     }
     engine.write(1).expect("write");
     let view = engine.view();
@@ -215,11 +216,27 @@ pub fn a_count_is_that_of_a_visit_and_ends_with_its_steps(open: OpenFn<'_>) {
         for (from, to) in [(0, 12_000), (1, 2), (2, 3), (63, 9001), (5000, 5000), (7000, 10)] {
             let count = reader.count(&key(from), &key(to), &mut || Ok(())).expect("count");
             assert_eq!(count, to.div_ceil(2).saturating_sub(from.div_ceil(2)), "{from} to {to}");
+            let inside = (from..to).filter(|number| number % 2 == 0);
+            let sum = reader.sum(&key(from), &key(to), &mut || Ok(())).expect("sum");
+            assert_eq!(sum, inside.clone().sum(), "{from} to {to}");
+            for before in [0, 1, 31, 32, 4468, 4469, 5999, 6000] {
+                let up = reader.nth(&key(from), &key(to), before).expect("nth");
+                let back = reader.nth_back(&key(from), &key(to), before).expect("nth");
+                assert_eq!(
+                    [up, back].map(|found| found.map(|(key, _)| key)),
+                    [inside.clone().nth(before), inside.clone().nth_back(before)]
+                        .map(|number| number.map(|number| key(number).to_vec())),
+                    "after {before} from {from} to {to}"
+                );
+            }
         }
         assert_eq!(reader.count(&key(11_000), b"", &mut || Ok(())).expect("count"), 500);
         let failed = || EngineError::Damage("enough".to_owned());
         assert!(reader.count(b"", b"", &mut || Err(failed())).is_err());
+        assert!(reader.sum(b"", b"", &mut || Err(failed())).is_err());
     }
+    engine.put_copy(&key(1), b"short").expect("put");
+    assert!(matches!(engine.sum(b"", b"", &mut || Ok(())), Err(EngineError::Damage(_))));
 }
 
 /// `first` and `last` return the same record as a forward or backward scan that stops after one.

@@ -17,12 +17,12 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use quorate_api::limits::OUTPUT_BYTES_MAX;
 use quorate_api::{ErrorCode, Reply};
-use quorate_engine::engine::{Step, Visitor};
+use quorate_engine::engine::{OwnedRecord, Step, Visitor};
 use quorate_engine::{DeferReason, EngineError, FoundValue, Reader};
 use quorate_search::Interrupt;
 
 use crate::layout::copies::{CopyArena, ELEMENT_BYTES};
-use crate::store::meter::{Meter, records_in};
+use crate::store::meter::{Meter, records_in, records_to_skip};
 
 /// The number of records that every read may visit, even if earlier reads have used up the budget.
 const FREE: usize = 64;
@@ -196,6 +196,7 @@ impl<'a> BudgetedReader<'a> {
     }
 
     /// Charges one visited record of size `bytes` to the budget.
+    #[inline]
     fn spend_record(&self, bytes: usize) -> Result<(), EngineError> {
         if self.keeps_all.get() {
             self.copies.count_element(KEPT_RECORD_BYTES + bytes);
@@ -214,6 +215,7 @@ impl<'a> BudgetedReader<'a> {
     }
 
     /// Ends the read if its reply has become too large.
+    #[inline]
     fn check_reply(&self) -> Result<(), EngineError> {
         if self.copies.element_bytes().wrapping_sub(self.elements_before) > self.reply_bytes() {
             self.is_too_large.set(true);
@@ -223,6 +225,7 @@ impl<'a> BudgetedReader<'a> {
     }
 
     /// Charges `records` records, and the `bytes` that are about to be copied, to the budget.
+    #[inline]
     pub(crate) fn spend_bytes(&self, records: u64, bytes: usize) -> Result<(), EngineError> {
         self.spend(records.saturating_add(records_in(bytes)))
     }
@@ -279,10 +282,26 @@ impl<'a> BudgetedReader<'a> {
     ) -> Result<(), EngineError> {
         let mut spent = Ok(());
         visit(&mut |key, value| {
-            spent = self.spend_record(key.len() + value.len());
-            if spent.is_ok() { visitor(key, value) } else { ControlFlow::Break(()) }
+            // Assign only an error, because each assignment must first drop the previous result.
+            if let Err(error) = self.spend_record(key.len() + value.len()) {
+                spent = Err(error);
+                return ControlFlow::Break(());
+            }
+            visitor(key, value)
         })?;
         spent
+    }
+
+    /// Charges `skip`, which skips `before` records and returns the next.
+    fn skip_with(
+        &self,
+        before: usize,
+        skip: impl FnOnce() -> Result<Option<OwnedRecord>, EngineError>,
+    ) -> Result<Option<OwnedRecord>, EngineError> {
+        self.spend(records_to_skip(before))?;
+        let Some((key, value)) = skip()? else { return Ok(None) };
+        self.spend_record(key.len() + value.len())?;
+        Ok(Some((key, value)))
     }
 }
 
@@ -314,6 +333,28 @@ impl Reader for BudgetedReader<'_> {
 
     fn count(&self, from: &[u8], to: &[u8], step: Step<'_>) -> Result<u64, EngineError> {
         self.reader.count(from, to, &mut || self.spend(1).and_then(|()| step()))
+    }
+
+    fn sum(&self, from: &[u8], to: &[u8], step: Step<'_>) -> Result<u64, EngineError> {
+        self.reader.sum(from, to, &mut || self.spend(1).and_then(|()| step()))
+    }
+
+    fn nth(
+        &self,
+        from: &[u8],
+        to: &[u8],
+        before: usize,
+    ) -> Result<Option<OwnedRecord>, EngineError> {
+        self.skip_with(before, || self.reader.nth(from, to, before))
+    }
+
+    fn nth_back(
+        &self,
+        from: &[u8],
+        to: &[u8],
+        before: usize,
+    ) -> Result<Option<OwnedRecord>, EngineError> {
+        self.skip_with(before, || self.reader.nth_back(from, to, before))
     }
 }
 

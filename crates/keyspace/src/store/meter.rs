@@ -88,6 +88,12 @@ pub(crate) fn records_in(bytes: usize) -> u64 {
     (bytes / RECORD_BYTES) as u64
 }
 
+/// How many records it counts as to skip `skipped` records without reading them.
+pub(crate) fn records_to_skip(skipped: usize) -> u64 {
+    const SKIPPED_PER_RECORD: usize = 16;
+    (skipped / SKIPPED_PER_RECORD) as u64
+}
+
 impl Meter {
     /// The work so far.
     pub(crate) fn spent(&self) -> WorkDone {

@@ -376,6 +376,10 @@ impl Run {
             let found = found.as_ref().map(|(key, value)| (key.as_slice(), &value[..]));
             let expected = records_of(&self.model, Direction::Up, from, to).nth(before);
             assert_eq!(found, expected, "{}: after {before} from {from:?} to {to:?}", self.at());
+            let found = self.engine.nth_back(from, to, before).expect("nth_back");
+            let found = found.as_ref().map(|(key, value)| (key.as_slice(), &value[..]));
+            let expected = records_of(&self.model, Direction::Back, from, to).nth(before);
+            assert_eq!(found, expected, "{}: {before} back from {to:?} to {from:?}", self.at());
         }
         for way in [Direction::Up, Direction::Back] {
             let mut seen = Vec::new();

@@ -5,19 +5,17 @@ use std::cell::Cell;
 use std::ops::ControlFlow;
 
 use bytes::{Bytes, BytesMut};
-use quorate_engine::engine::{Step, Visitor};
+use quorate_engine::engine::{OwnedRecord, Step, Visitor};
 use quorate_engine::{
     Background, DeferReason, Engine, EngineError, EngineStats, FoundValue, OldRecord, Patch,
     Reader, View,
 };
 
-use super::{Meter, WorkDone, records_in};
+use super::{Meter, WorkDone, records_in, records_to_skip};
 use crate::layout::{space, system_space};
 
 /// The maximum memory overhead of a record in addition to its bytes, in an engine or in a reply.
 const OVERHEAD_BYTES: usize = 128;
-/// Skipping this many records takes as long as reading one.
-const PASSED_PER_RECORD: usize = 16;
 
 pub(crate) struct MeteredEngine {
     pub(crate) engine: Box<dyn Engine>,
@@ -167,10 +165,25 @@ impl MeteredEngine {
         let mut counted = Ok(());
         visit(&mut |key, value| {
             let bytes = key.len() + value.len();
-            counted = self.read(1 + records_in(bytes), bytes);
-            if counted.is_err() { ControlFlow::Break(()) } else { visitor(key, value) }
+            if let Err(error) = self.read(1 + records_in(bytes), bytes) {
+                counted = Err(error);
+                return ControlFlow::Break(());
+            }
+            visitor(key, value)
         })?;
         counted
+    }
+
+    /// Counts the work of `skip`, which skips `before` records and returns the next.
+    fn skip_with(
+        &self,
+        before: usize,
+        skip: impl FnOnce() -> Result<Option<OwnedRecord>, EngineError>,
+    ) -> Result<Option<OwnedRecord>, EngineError> {
+        self.meter.spend(1 + records_to_skip(before))?;
+        let found = skip()?;
+        let bytes = found.as_ref().map_or(0, |(key, value)| key.len() + value.len());
+        self.read(records_in(bytes), bytes).map(|()| found)
     }
 
     /// The address and length of the value of `key`, which is being changed. A value from the disk
@@ -217,16 +230,26 @@ impl Reader for MeteredEngine {
         self.engine.count(from, to, &mut || self.meter.spend(1).and_then(|()| step()))
     }
 
+    fn sum(&self, from: &[u8], to: &[u8], step: Step<'_>) -> Result<u64, EngineError> {
+        self.engine.sum(from, to, &mut || self.meter.spend(1).and_then(|()| step()))
+    }
+
     fn nth(
         &self,
         from: &[u8],
         to: &[u8],
         before: usize,
-    ) -> Result<Option<(Vec<u8>, Bytes)>, EngineError> {
-        self.meter.spend(1 + (before / PASSED_PER_RECORD) as u64)?;
-        let found = self.engine.nth(from, to, before)?;
-        let bytes = found.as_ref().map_or(0, |(key, value)| key.len() + value.len());
-        self.read(records_in(bytes), bytes).map(|()| found)
+    ) -> Result<Option<OwnedRecord>, EngineError> {
+        self.skip_with(before, || self.engine.nth(from, to, before))
+    }
+
+    fn nth_back(
+        &self,
+        from: &[u8],
+        to: &[u8],
+        before: usize,
+    ) -> Result<Option<OwnedRecord>, EngineError> {
+        self.skip_with(before, || self.engine.nth_back(from, to, before))
     }
 }
 

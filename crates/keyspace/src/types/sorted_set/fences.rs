@@ -190,16 +190,9 @@ fn cut(
     fence: &[u8],
     count: u64,
 ) -> Result<(), EngineError> {
-    let (below, mut left, mut middle) = (count / 2, count / 2, None);
+    let below = count / 2;
     let order = ScoreIndex { reader: on.store.engine(), set };
-    order.walk([fence, END], Direction::Up, &mut |place| {
-        if left == 0 {
-            middle = Some(place.to_vec());
-            return ControlFlow::Break(());
-        }
-        left -= 1;
-        ControlFlow::Continue(())
-    })?;
+    let middle = order.skip([fence, END], Direction::Up, below)?;
     let middle = middle.ok_or_else(|| damaged("order of a sorted set"))?;
     known.put(on, &fence_key(set, 0, fence), below)?;
     known.put(on, &fence_key(set, 0, &middle), count - below)?;

@@ -11,8 +11,8 @@
 //! that start with the prefix.
 //!
 //! Fences divide the index into ranges called *stretches*, and each fence stores the number of
-//! members in its stretch. Computing a rank therefore only requires summing fences and scanning one
-//! stretch, instead of scanning all preceding members. The first stretch begins at the empty place.
+//! members in its stretch. Computing a rank therefore only requires summing fences and counting
+//! within one stretch, instead of scanning all members. The first stretch begins at the empty place.
 //! A set with up to [`STRETCH_MAX`] members has a single stretch and no fence.
 //!
 //! When a level has many fences, each fence of the next level counts several stretches together,
@@ -163,35 +163,68 @@ impl ScoreIndex<'_> {
         if from == START && to >= END {
             return Ok(self.set.count);
         }
-        self.count_below(self.levels(), [from, to], to >= END)
+        self.count_below(self.levels(), [from, to], [from == START, to >= END])
     }
 
     /// Counts the members between two index positions, using the fences of the levels below
-    /// `above`. `is_edge` is true if, on those levels, a stretch ends exactly at `to`.
+    /// `above`. `are_edges` tells for each position whether a stretch is known to begin or end
+    /// exactly there on those levels.
     fn count_below(
         &self,
         above: u8,
         [from, to]: [&[u8]; 2],
-        is_edge: bool,
+        are_edges: [bool; 2],
     ) -> Result<u64, EngineError> {
+        if from >= to {
+            return Ok(0);
+        }
         let Some(level) = above.checked_sub(1) else {
-            let mut passed = 0;
-            self.walk([from, to], Direction::Up, &mut |_| {
-                passed += 1;
-                ControlFlow::Continue(())
-            })?;
-            return Ok(passed);
+            let [from, to] = [from, to].map(|place| key(self.set, MEMBERS, place));
+            return self.reader.count(from.as_slice(), to.as_slice(), &mut || Ok(()));
         };
-        let (mut first, mut last, mut inside, mut behind_last) = (None, Vec::new(), 0, 0);
-        self.fences(level, [from, to], Direction::Up, &mut |fence, count| {
-            first.get_or_insert_with(|| fence.to_vec());
-            fence.clone_into(&mut last);
-            inside += std::mem::replace(&mut behind_last, count);
-            ControlFlow::Continue(())
-        })?;
-        let Some(first) = &first else { return self.count_below(level, [from, to], is_edge) };
-        let rest = if is_edge { behind_last } else { self.count_below(level, [&last, to], false)? };
-        Ok(self.count_below(level, [from, first], true)? + inside + rest)
+        // The whole stretches of this level lie between `first` and `last`.
+        let edge = |place: &[u8], is_edge, direction| {
+            let mut edge = None;
+            if is_edge {
+                return Ok(Some(fence_key(self.set, level, place)));
+            }
+            self.visit(FENCES + level, [from, to], direction, &mut |fence, _| {
+                edge = Some(fence_key(self.set, level, fence));
+                ControlFlow::Break(())
+            })?;
+            Ok::<_, EngineError>(edge)
+        };
+        let Some(first) = edge(from, are_edges[0], Direction::Up)? else {
+            return self.count_below(level, [from, to], are_edges);
+        };
+        let last = edge(to, are_edges[1], Direction::Down)?;
+        let last = last.ok_or_else(|| damaged("fences of a sorted set"))?;
+        let inside = self.reader.sum(first.as_slice(), last.as_slice(), &mut || Ok(()))?;
+        let before = self.count_below(level, [from, place_in(&first)], [false, true])?;
+        Ok(before + inside + self.count_below(level, [place_in(&last), to], [true, false])?)
+    }
+
+    /// Skips `skipped` of the members between two index positions, and returns the position of the
+    /// next one. The cost grows with `skipped`, which should not exceed a stretch.
+    pub(super) fn skip(
+        &self,
+        between: [&[u8]; 2],
+        direction: Direction,
+        skipped: u64,
+    ) -> Result<Option<Vec<u8>>, EngineError> {
+        if between[0] >= between[1] {
+            return Ok(None);
+        }
+        let [from, to] = between.map(|place| key(self.set, MEMBERS, place));
+        let skipped = usize::try_from(skipped).unwrap_or(usize::MAX);
+        let found = match direction {
+            Direction::Up => self.reader.nth(from.as_slice(), to.as_slice(), skipped)?,
+            Direction::Down => self.reader.nth_back(from.as_slice(), to.as_slice(), skipped)?,
+        };
+        Ok(found.map(|(mut key, _)| {
+            key.drain(..HEAD_BYTES.min(key.len()));
+            key
+        }))
     }
 
     /// Returns the index position of the member with this rank, which must exist.
@@ -202,20 +235,11 @@ impl ScoreIndex<'_> {
         let stretch = (0..self.levels()).rev().try_fold(all, narrow)?;
         let between = [stretch.from.as_slice(), stretch.to.as_slice()];
         let inside = rank - stretch.rank;
-        let (direction, mut left) = if inside < stretch.count / 2 {
-            (Direction::Up, inside)
+        let found = if inside < stretch.count / 2 {
+            self.skip(between, Direction::Up, inside)?
         } else {
-            (Direction::Down, stretch.count.saturating_sub(inside + 1))
+            self.skip(between, Direction::Down, stretch.count.saturating_sub(inside + 1))?
         };
-        let mut found = None;
-        self.walk(between, direction, &mut |place| {
-            if left == 0 {
-                found = Some(place.to_vec());
-                return ControlFlow::Break(());
-            }
-            left -= 1;
-            ControlFlow::Continue(())
-        })?;
         found.ok_or_else(|| damaged("order of a sorted set"))
     }
 

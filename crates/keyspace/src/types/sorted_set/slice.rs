@@ -1,6 +1,6 @@
 //! Iterates over and counts a range of consecutive members in a small or large sorted set.
 
-use std::ops::ControlFlow;
+use std::ops::{ControlFlow, Range};
 
 use quorate_engine::EngineError;
 
@@ -13,6 +13,9 @@ use crate::types::packed;
 /// The number of members at which counting stops, because that is enough to know that a slice is
 /// long.
 const MUCH: u64 = 32 * 1024;
+
+/// Up to this many members are skipped by visiting them, which is faster than a second seek.
+const VISITED_SKIP_MAX: u64 = 16;
 
 /// An owned copy of a member and its score.
 pub(super) type Member = (Vec<u8>, f64);
@@ -58,23 +61,58 @@ impl Slice {
             return Ok(());
         }
         match &set.form {
-            Form::Packed { bytes, .. } => {
-                let [from, to] = &self.between;
-                let mut inside = small(bytes, [from, to])?;
-                if self.direction == Direction::Down {
-                    inside.reverse();
-                }
-                let bound = |number| usize::try_from(number).unwrap_or(usize::MAX);
-                let wanted = inside.into_iter().skip(bound(self.skip)).take(bound(self.take));
-                for (member, score) in wanted {
-                    if receive(member, score).is_break() {
-                        break;
-                    }
-                }
-                Ok(())
-            }
+            Form::Packed { bytes, count } => self.visit_small(bytes, *count, receive),
             Form::Spread(spread) => {
                 self.visit_order(&ScoreIndex { reader: set.reader(), set: spread }, receive)
+            }
+        }
+    }
+
+    fn visit_small(
+        &self,
+        bytes: &[u8],
+        count: u64,
+        receive: &mut dyn FnMut(&[u8], f64) -> ControlFlow<()>,
+    ) -> Result<(), EngineError> {
+        let [from, to] = &self.between;
+        let inside = ranks_in_small(bytes, count, [from, to])?;
+        let bound = |number| usize::try_from(number).unwrap_or(usize::MAX);
+        let skip = bound(self.skip).min(inside.len());
+        let take = bound(self.take).min(inside.len() - skip);
+        let (mut up, mut down);
+        let wanted: &mut dyn Iterator<Item = _> = if self.direction == Direction::Up {
+            up = packed::elements(bytes).skip(inside.start + skip).take(take);
+            &mut up
+        } else {
+            let mut ascending = Vec::with_capacity(take);
+            ascending.extend(packed::elements(bytes).skip(inside.end - skip - take).take(take));
+            down = ascending.into_iter().rev();
+            &mut down
+        };
+        for element in wanted {
+            if receive(element.name, score::decode(element.value)?).is_break() {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the index position that becomes the slice's bound once `skip` members are skipped,
+    /// or `None` if the set ends before that.
+    fn bound_after_skip(&self, order: &ScoreIndex<'_>) -> Result<Option<Vec<u8>>, EngineError> {
+        let [from, to] = &self.between;
+        // The upper bound is exclusive, so it becomes the last member that is skipped.
+        match (self.direction, self.skip) {
+            (Direction::Up, ..=STRETCH_MAX) => order.skip([from, to], Direction::Up, self.skip),
+            (Direction::Down, ..=STRETCH_MAX) => {
+                order.skip([from, to], Direction::Down, self.skip - 1)
+            }
+            (Direction::Up, _) => {
+                let rank = order.rank(from)?.saturating_add(self.skip);
+                (rank < order.set.count).then(|| order.nth(rank)).transpose()
+            }
+            (Direction::Down, _) => {
+                order.rank(to)?.checked_sub(self.skip).map(|rank| order.nth(rank)).transpose()
             }
         }
     }
@@ -84,29 +122,19 @@ impl Slice {
         order: &ScoreIndex<'_>,
         receive: &mut dyn FnMut(&[u8], f64) -> ControlFlow<()>,
     ) -> Result<(), EngineError> {
-        let ([mut from, mut to], mut skip) = (self.between.clone(), self.skip);
-        // If many members must be skipped, the fences are used.
-        if skip > STRETCH_MAX {
+        let ([mut from, mut to], mut skip) = (self.between.each_ref(), self.skip);
+        let bound;
+        if skip > VISITED_SKIP_MAX {
+            let Some(found) = self.bound_after_skip(order)? else { return Ok(()) };
+            bound = found;
             match self.direction {
-                Direction::Up => {
-                    let rank = order.rank(&from)?.saturating_add(skip);
-                    if rank >= order.set.count {
-                        return Ok(());
-                    }
-                    from = order.nth(rank)?;
-                }
-                Direction::Down => {
-                    let behind = order.rank(&to)?;
-                    if behind <= skip {
-                        return Ok(());
-                    }
-                    to = order.nth(behind - skip)?;
-                }
+                Direction::Up => from = &bound,
+                Direction::Down => to = &bound,
             }
             skip = 0;
         }
         let (mut left, mut is_damaged) = (self.take, false);
-        order.walk([&from, &to], self.direction, &mut |place| {
+        order.walk([from, to], self.direction, &mut |place| {
             if skip > 0 {
                 skip -= 1;
                 return ControlFlow::Continue(());
@@ -144,14 +172,23 @@ impl Slice {
     }
 }
 
-/// The members of a small sorted set between two index positions, with their scores.
-fn small<'a>(bytes: &'a [u8], [from, to]: [&[u8]; 2]) -> Result<Vec<(&'a [u8], f64)>, EngineError> {
-    let mut inside = Vec::new();
+/// The ranks of the members between two index positions, in a small sorted set of `count` members.
+fn ranks_in_small(
+    bytes: &[u8],
+    count: u64,
+    [from, to]: [&[u8]; 2],
+) -> Result<Range<usize>, EngineError> {
+    if from == START && to == END {
+        return Ok(0..usize::try_from(count).unwrap_or(usize::MAX));
+    }
+    let mut inside = 0..0;
     for element in packed::elements(bytes) {
         let (member, score) = (element.name, score::decode(element.value)?);
-        if !is_before(member, score, from) && is_before(member, score, to) {
-            inside.push((member, score));
+        if !is_before(member, score, to) {
+            break;
         }
+        inside.start += usize::from(is_before(member, score, from));
+        inside.end += 1;
     }
     Ok(inside)
 }
@@ -166,7 +203,9 @@ fn is_before(member: &[u8], score: f64, place: &[u8]) -> bool {
 /// Returns the number of members between two index positions.
 pub(super) fn count(set: &Dictionary<'_>, [from, to]: [&[u8]; 2]) -> Result<u64, EngineError> {
     match &set.form {
-        Form::Packed { bytes, .. } => Ok(small(bytes, [from, to])?.len() as u64),
+        Form::Packed { bytes, count } => {
+            Ok(ranks_in_small(bytes, *count, [from, to])?.len() as u64)
+        }
         Form::Spread(spread) => ScoreIndex { reader: set.reader(), set: spread }.count([from, to]),
     }
 }

@@ -1,11 +1,16 @@
 //! Tests the replies of the sorted set commands, and compares small and large sorted sets with a
 //! reference model.
 
+use std::cell::Cell;
 use std::collections::BTreeMap;
 
 use quorate_api::{Reply, double};
+use quorate_engine::engine::Visitor;
+use quorate_engine::{EngineError, FoundValue, Reader};
 
+use super::order::{self, ScoreIndex};
 use crate::testing::{TestKeyspace, TestRng, audit, play, show};
+use crate::types::dictionary::LargeMeta;
 
 const NO_FLOAT: &str = "(Err) value is not a valid float";
 const NO_RANGE: &str = "(Err) min or max is not a float";
@@ -490,7 +495,7 @@ fn a_large_sorted_set_is_scanned_completely() {
 /// The highest level of the fences of `z`.
 fn top_level(play: &TestKeyspace) -> u8 {
     let record = play.keyspace.record_in_memory(0, b"z").unwrap();
-    crate::types::dictionary::LargeMeta::decode(record.payload()).unwrap().top_level
+    LargeMeta::decode(record.payload()).unwrap().top_level
 }
 
 #[test]
@@ -548,14 +553,42 @@ fn ranks_stay_correct_while_fence_levels_are_added_and_stretches_are_removed() {
     audit(&play.keyspace);
 }
 
+/// Counts the records that are visited. Like the disk engine, it visits each record of a sum.
+struct VisitCounter<'a> {
+    reader: &'a dyn Reader,
+    records: Cell<u64>,
+}
+
+impl Reader for VisitCounter<'_> {
+    fn get(&self, key: &[u8]) -> Result<Option<FoundValue<'_>>, EngineError> {
+        self.reader.get(key)
+    }
+
+    fn visit(&self, from: &[u8], to: &[u8], visitor: Visitor<'_>) -> Result<(), EngineError> {
+        self.reader.visit(from, to, &mut |key, value| {
+            self.records.update(|records| records + 1);
+            visitor(key, value)
+        })
+    }
+
+    fn visit_back(&self, from: &[u8], to: &[u8], visitor: Visitor<'_>) -> Result<(), EngineError> {
+        self.reader.visit_back(from, to, &mut |key, value| {
+            self.records.update(|records| records + 1);
+            visitor(key, value)
+        })
+    }
+}
+
 #[test]
 fn a_set_of_an_older_format_gets_its_levels_with_its_next_member_in_format_3() {
     let mut play = large(30_000);
     // This member is the second of its stretch, so that almost only fences are read.
     let records_of_a_rank = |play: &mut TestKeyspace| {
-        let before = play.keyspace.spent().records;
-        play.apply(&crate::testing::words("ZRANK z member:27649"));
-        play.keyspace.spent().records - before
+        let record = play.keyspace.record_in_memory(0, b"z").unwrap();
+        let set = &LargeMeta::decode(record.payload()).unwrap();
+        let reader = &VisitCounter { reader: play.keyspace.engine(), records: Cell::new(0) };
+        ScoreIndex { reader, set }.rank(&order::place(27649.0, b"member:27649")).unwrap();
+        reader.records.get()
     };
     assert_eq!(top_level(&play), 0);
     let flat = records_of_a_rank(&mut play);
