@@ -100,7 +100,7 @@ const HOMES: &[RestrictedDep] = &[
     RestrictedDep { dependency: "quick_cache", crates: &["engine"] },
     RestrictedDep { dependency: "siphasher", crates: &["engine"] },
     RestrictedDep { dependency: "libm", crates: &["keyspace", "search"] },
-    RestrictedDep { dependency: "multiversion", crates: &["search"] },
+    RestrictedDep { dependency: "multiversion", crates: &["keyspace", "search"] },
     RestrictedDep { dependency: "rust-stemmers", crates: &["search"] },
     RestrictedDep { dependency: "unicode-case-mapping", crates: &["search"] },
     RestrictedDep { dependency: "axum", crates: &["http"] },

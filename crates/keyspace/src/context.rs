@@ -5,6 +5,7 @@ pub(crate) mod applying;
 pub(crate) mod awaited;
 pub(crate) mod budget;
 pub(crate) mod counts;
+pub(crate) mod estimates;
 pub(crate) mod events;
 pub(crate) mod expiry;
 pub(crate) mod long_double;

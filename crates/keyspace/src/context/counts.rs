@@ -6,6 +6,8 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
 
+use super::estimates::EstimateCache;
+
 /// The keys with `from <= key < to`. Without `to`, the range has no upper bound.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct KeySpan {
@@ -26,14 +28,18 @@ pub(crate) struct RangeCount {
     pub(crate) keys: i64,
 }
 
-/// The most recent counts, newest first. The event loop and the worker threads share this cache,
+/// The counts that a node has computed. The event loop and the worker threads share this cache,
 /// which is not part of the replicated state.
 #[derive(Debug, Default)]
-pub(crate) struct CountCache(Mutex<VecDeque<RangeCount>>);
+pub(crate) struct CountCache {
+    /// The most recent counts of ranges, newest first.
+    ranges: Mutex<VecDeque<RangeCount>>,
+    pub(crate) estimates: EstimateCache,
+}
 
 impl CountCache {
     fn all(&self) -> MutexGuard<'_, VecDeque<RangeCount>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.ranges.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Caches the number of `keys` in `span` at `revision`.

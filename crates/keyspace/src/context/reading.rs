@@ -48,7 +48,7 @@ pub(crate) struct ReadContext<'a> {
     /// This node's key usage table (LRU or LFU data), if the node keeps one and the reply may
     /// depend on it.
     pub(crate) usage: Option<&'a AccessTable>,
-    /// This node's cache of key counts for versioned key ranges; `None` within an entry.
+    /// This node's cache of range counts and HyperLogLog estimates; `None` within an entry.
     pub(crate) counts: Option<&'a CountCache>,
     /// The hits, misses and expiries that this read has encountered so far.
     pub(crate) met: ReadStats,

@@ -10,14 +10,18 @@ use crate::layout::space::damaged;
 use crate::store::long_hash::RecordChange;
 use crate::store::meter::records_in;
 
-/// A shorter string is simply rewritten, which costs no more than a patch.
+/// A string of this length is always patched, and a shorter one is rewritten when it grows.
 const LONG_BYTES: usize = 16 * 1024;
 /// From this cluster format on, the digest covers a change instead of the whole changed string, and
 /// a long string keeps space for an expiry.
 const PATCH_FORMAT: u64 = 3;
+/// From this cluster format on, a string of `MEDIUM_BYTES` is patched too unless it grows. A dense
+/// HyperLogLog is such a string.
+const MEDIUM_FORMAT: u64 = 7;
+const MEDIUM_BYTES: usize = 2 * 1024;
 
 impl Record<'_> {
-    /// True for a string that [`Store::splice`] can change.
+    /// True for a string that is never rewritten for a small change.
     pub(crate) fn is_long_string(&self) -> bool {
         self.kind() == Kind::String && self.payload_len() >= LONG_BYTES
     }
@@ -32,13 +36,19 @@ impl Store {
         }
     }
 
+    /// True if a change of the string `old` that leaves it with `bytes` must be a [`Store::splice`].
+    pub(crate) fn must_splice(&self, old: &Record<'_>, bytes: usize) -> bool {
+        let is_medium = bytes >= MEDIUM_BYTES && bytes == old.payload_len();
+        old.is_long_string() || (is_medium && self.system.format >= MEDIUM_FORMAT)
+    }
+
     /// True if the header of `old` can be replaced with `head` without rewriting the record.
     pub(crate) fn can_replace_head(&self, old: &Record<'_>, head: &Head) -> bool {
         let fits = old.head().has_space() || head.expire_ms.is_none();
         old.is_long_string() && fits && self.system.format >= PATCH_FORMAT
     }
 
-    /// Writes `head` and `patches` into the long string `old` at `place`. `head` may change the
+    /// Writes `head` and `patches` into the string `old` at `place`. `head` may change the
     /// expiry only if [`Store::can_replace_head`] allows it.
     pub(crate) fn splice(
         &mut self,

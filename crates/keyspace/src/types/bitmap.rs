@@ -2,6 +2,7 @@
 //! significant bit of the first byte.
 
 mod bits;
+mod blocks;
 mod combine;
 mod field;
 

@@ -6,7 +6,9 @@
 
 mod estimate;
 mod hash;
+mod registers;
 mod sketch;
+mod sparse;
 
 #[cfg(test)]
 mod tests;
@@ -14,17 +16,21 @@ mod tests;
 use std::collections::BTreeSet;
 
 use quorate_api::{Args, CommandId as Id, ErrorCode, Reply};
+use quorate_engine::Patch;
 
 use crate::context::applying::WriteContext;
+use crate::context::estimates::ValueVersion;
 use crate::context::reading::ReadContext;
 use crate::context::stop::{EarlyExit, Outcome};
 use crate::layout::record::{Encoding, Record};
 use crate::store::KeyLocation;
 use crate::store::event::Event;
-use sketch::{Registers, Sketch};
+use crate::types::string::range::put_parts;
+use registers::Registers;
+use sketch::{Sketch, Update};
 
 /// Merging the registers of one sketch takes about as long as reading this many records.
-const MERGE_RECORDS: u64 = 56;
+const MERGE_RECORDS: u64 = 24;
 
 /// Executes a HyperLogLog write. Returns `None` for any other command.
 pub(crate) fn write(on: &mut WriteContext<'_>, id: Id, args: Args<'_>) -> Option<Outcome> {
@@ -65,13 +71,19 @@ fn pfadd(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
     let old = on.find_string(&place)?;
     let before = old.as_ref().map(sketch).transpose()?;
     let seen = args.iter_from(2).map(hash::register).collect();
-    let Some(new) = before.unwrap_or(Sketch::EMPTY).with(seen)? else {
-        if old.is_none() {
-            put(on, &place, None, &Sketch::EMPTY.to_bytes())?;
+    let before = before.unwrap_or(Sketch::EMPTY);
+    match before.with(seen)? {
+        Update::None if old.is_some() => return Ok(Reply::Int(0)),
+        Update::None => put(on, &place, None, &Sketch::EMPTY.to_bytes())?,
+        Update::Whole(new) => put(on, &place, old.as_ref(), &new)?,
+        Update::Dense(change) => {
+            // Replace the header too, because a sketch from Redis may have cached its count there.
+            let head = before.head();
+            let mut patches = vec![Patch { offset: 0, bytes: &head }];
+            patches.extend(change.bytes.iter().map(|(at, bytes)| Patch { offset: *at, bytes }));
+            put_parts(on, &place, old, &patches, Event::string("pfadd"))?;
         }
-        return Ok(Reply::Int(old.is_none().into()));
-    };
-    put(on, &place, old.as_ref(), &new)?;
+    }
     Ok(Reply::Int(1))
 }
 
@@ -83,30 +95,53 @@ fn distinct(args: Args<'_>) -> impl Iterator<Item = &[u8]> {
 
 /// PFCOUNT key [key ...].
 fn pfcount(on: &ReadContext<'_>, args: Args<'_>) -> Outcome {
-    let mut all = Registers::default();
+    if args.len() == 2 {
+        return count_one(on, args.at(1)).map(Reply::Int);
+    }
+    let mut all = Registers::ZERO;
     for key in distinct(args) {
         if let Some(record) = on.find_string(key)? {
-            on.budgeted.spend_bytes(MERGE_RECORDS, 0)?;
-            all.merge(&sketch(&record)?)?;
+            merge(on, &record, &mut all)?;
         }
     }
     Ok(Reply::Int(estimate::estimate(&all)))
 }
 
+fn merge(on: &ReadContext<'_>, record: &Record<'_>, all: &mut Registers) -> Result<(), EarlyExit> {
+    on.budgeted.spend_bytes(MERGE_RECORDS, 0)?;
+    sketch(record)?.merge_into(all)
+}
+
+/// The estimate for one key. Redis caches it in the value, which would turn a read into a write
+/// here, so each node caches it in memory.
+fn count_one(on: &ReadContext<'_>, key: &[u8]) -> Result<i64, EarlyExit> {
+    let Some(record) = on.find_string(key)? else { return Ok(0) };
+    let version = ValueVersion { physical: on.row().physical, key, revision: record.revision() };
+    let cache = on.counts.map(|counts| &counts.estimates);
+    if let Some(known) = cache.and_then(|cache| cache.get(version)) {
+        return Ok(known);
+    }
+    let mut all = Registers::ZERO;
+    merge(on, &record, &mut all)?;
+    let estimate = estimate::estimate(&all);
+    cache.inspect(|cache| cache.put(version, estimate));
+    Ok(estimate)
+}
+
 /// PFMERGE destkey [sourcekey [sourcekey ...]].
 fn pfmerge(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
-    let (mut all, mut is_dense) = (Registers::default(), false);
+    let (mut all, mut is_dense) = (Registers::ZERO, false);
     for key in distinct(args) {
         let place = on.place(key);
         if let Some(record) = on.find_string(&place)? {
             let sketch = sketch(&record)?;
             on.store.meter().spend(MERGE_RECORDS)?;
             is_dense |= sketch.is_dense();
-            all.merge(&sketch)?;
+            sketch.merge_into(&mut all)?;
         }
     }
     let place = on.place(args.at(1));
     let old = on.find_string(&place)?;
-    put(on, &place, old.as_ref(), &all.to_bytes(is_dense))?;
+    put(on, &place, old.as_ref(), &sketch::encode(&all, is_dense))?;
     Ok(Reply::Ok)
 }

@@ -7,7 +7,7 @@ use std::ops::RangeInclusive;
 use quorate_api::{Args, Reply};
 use quorate_engine::Patch;
 
-use super::{byte_of, offset};
+use super::{blocks, byte_of, offset};
 use crate::context::applying::WriteContext;
 use crate::context::number;
 use crate::context::reading::ReadContext;
@@ -100,10 +100,7 @@ fn cut<'a>(
 fn count(bytes: &[u8], range: &RangeInclusive<usize>) -> u64 {
     let (first, last) = (range.start() / 8, range.end() / 8);
     let whole = bytes.get(first..=last).unwrap_or_default();
-    let (words, rest) = whole.as_chunks::<8>();
-    let ones = words.iter().map(|word| u64::from(u64::from_le_bytes(*word).count_ones()));
-    let ones =
-        ones.sum::<u64>() + rest.iter().map(|byte| u64::from(byte.count_ones())).sum::<u64>();
+    let ones = blocks::count_ones(whole);
     let before = whole.first().map_or(0, |byte| *byte & !(0xff >> (range.start() % 8)));
     let behind = whole.last().map_or(0, |byte| *byte & (0x7f >> (range.end() % 8)));
     ones - u64::from(before.count_ones()) - u64::from(behind.count_ones())
@@ -111,18 +108,12 @@ fn count(bytes: &[u8], range: &RangeInclusive<usize>) -> u64 {
 
 /// The first bit in `range` that equals `is_set`. The range must lie within `bytes`.
 fn find(bytes: &[u8], is_set: bool, range: &RangeInclusive<usize>) -> Option<usize> {
-    /// Bytes that are compared at once.
-    const STRIDE: usize = 64;
     let wanted = |byte: u8| if is_set { byte } else { !byte };
     let (first, last) = (range.start() / 8, range.end() / 8);
     let head = wanted(*bytes.get(first)?) & (0xff >> (range.start() % 8));
     let (at, byte) = if head == 0 {
-        let without = [if is_set { 0 } else { 0xff }; STRIDE];
-        let rest = bytes.get(first + 1..=last)?;
-        let passed =
-            rest.as_chunks::<STRIDE>().0.iter().take_while(|chunk| **chunk == without).count();
-        let mut rest = rest.iter().enumerate().skip(passed * STRIDE);
-        rest.find_map(|(at, byte)| Some((first + 1 + at, wanted(*byte))).filter(|it| it.1 != 0))?
+        let at = first + 1 + blocks::find_other(bytes.get(first + 1..=last)?, wanted(0))?;
+        (at, wanted(*bytes.get(at)?))
     } else {
         (first, head)
     };

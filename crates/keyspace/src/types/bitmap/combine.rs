@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use quorate_api::{Args, Kind, Reply};
 
+use super::blocks::join;
 use crate::context::applying::WriteContext;
 use crate::context::stop::{EarlyExit, Outcome};
 use crate::layout::record::{Encoding, Record};
@@ -32,16 +33,6 @@ enum Operation {
 /// A source string, and how many times the command names its key.
 type Source<'a> = (&'a [u8], usize);
 
-/// Combines each byte of `result` with the same byte of `next`, which is padded with zeros.
-fn join(result: &mut [u8], next: &[u8], how: impl Fn(u8, u8) -> u8) {
-    let (both, rest) = result.split_at_mut(next.len());
-    both.iter_mut().zip(next).for_each(|(byte, next)| *byte = how(*byte, *next));
-    // Most operations leave a byte unchanged when the other is zero, so they skip the padding.
-    if how(u8::MAX, 0) != u8::MAX || how(0, 0) != 0 {
-        rest.iter_mut().for_each(|byte| *byte = how(*byte, 0));
-    }
-}
-
 impl Operation {
     fn parse(text: &[u8], format: u64) -> Result<Self, EarlyExit> {
         let old = [("AND", Self::And), ("OR", Self::Or), ("XOR", Self::Xor), ("NOT", Self::Not)];
@@ -62,25 +53,32 @@ impl Operation {
         matches!(self, Self::Diff | Self::Diff1 | Self::AndOr)
     }
 
-    /// Fills `result`, which is all zeros, and as long as the longest of `sources`.
-    fn compute(self, result: &mut [u8], sources: &[Source<'_>]) {
-        let Some((&(first, times), others)) = sources.split_first() else { return };
-        let or = |one, other| one | other;
-        if self.singles_out_first() {
-            let again = sources.iter().take(usize::from(times > 1));
-            again.chain(others).for_each(|(next, _)| join(result, next, or));
+    /// Appends the result to `out`. `length` is that of the longest of `sources`.
+    fn compute(self, out: &mut Vec<u8>, length: usize, sources: &[Source<'_>]) {
+        let Some(&(first, _)) = sources.first() else { return };
+        let mut operands = sources.iter().enumerate().filter_map(|(nth, (bytes, times))| {
+            let is_operand = match self {
+                // XOR with the same string twice cancels out, so only odd counts matter.
+                Self::Xor => times % 2 == 1,
+                Self::One => false,
+                _ => nth > 0 || *times > 1 || !self.singles_out_first(),
+            };
+            is_operand.then_some(*bytes)
+        });
+        // Start with a copy of an operand, which saves a pass over the result.
+        let start = out.len();
+        out.extend_from_slice(operands.next().unwrap_or_default());
+        out.resize(start + length, 0);
+        let result = out.get_mut(start..).unwrap_or_default();
+        for next in operands {
+            match self {
+                Self::And => join(result, next, |one, other| one & other),
+                Self::Xor => join(result, next, |one, other| one ^ other),
+                _ => join(result, next, |one, other| one | other),
+            }
         }
         match self {
-            Self::And => {
-                join(result, first, or);
-                others.iter().for_each(|(next, _)| join(result, next, |one, other| one & other));
-            }
-            Self::Or => sources.iter().for_each(|(next, _)| join(result, next, or)),
-            Self::Xor => {
-                // XOR with the same string twice cancels out, so only odd counts matter.
-                let odd = sources.iter().filter(|(_, times)| times % 2 == 1);
-                odd.for_each(|(next, _)| join(result, next, |one, other| one ^ other));
-            }
+            Self::And | Self::Or | Self::Xor => {}
             Self::Not => join(result, first, |_, first| !first),
             Self::Diff => join(result, first, |others, first| first & !others),
             Self::Diff1 => join(result, first, |others, first| others & !first),
@@ -136,11 +134,7 @@ pub(super) fn bitop(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
         return Ok(Reply::Int(0));
     }
     let head = on.store.head_for(on.string_head(Encoding::Raw, None), length);
-    let new = Record::build(head, length, |bytes| {
-        let start = bytes.len();
-        bytes.resize(start + length, 0);
-        operation.compute(bytes.get_mut(start..).unwrap_or_default(), &sources);
-    });
+    let new = Record::build(head, length, |out| operation.compute(out, length, &sources));
     let replaced = on.replaced(&place, old.as_ref(), Kind::String)?;
     on.write(&place, old.as_ref(), new)?;
     on.notify_replacing(&place, replaced, Event::string("set"));

@@ -4,7 +4,8 @@
 //! HyperLogLog sketches", arXiv:1702.01284, algorithm 6). The estimator needs only basic arithmetic
 //! and square roots, which every CPU rounds identically, so all replicas compute the same estimate.
 
-use super::sketch::{HASH_BITS, REGISTERS, Registers};
+use super::registers::Registers;
+use super::sketch::{HASH_BITS, REGISTERS};
 
 /// The estimator's term for the registers that are still zero. `share` is their fraction of all
 /// registers.

@@ -6,16 +6,12 @@
 //!
 //! The count field caches the cardinality. Its highest bit marks the cache as invalid, and Quorate
 //! always sets that bit. The dense encoding (0) stores each register in 6 bits, least significant
-//! bits first. The sparse encoding (1) stores runs of equal registers:
-//!
-//! ```text
-//! 00llllll            l + 1 registers that are 0
-//! 01llllll llllllll   l + 1 registers that are 0
-//! 1vvvvvll            l + 1 registers that are v + 1
-//! ```
+//! bits first. The [sparse](super::sparse) encoding (1) stores runs of equal registers.
 
 use quorate_api::{Reply, ReplyError};
 
+use super::registers::Registers;
+use super::sparse::{self, SparseWriter, Window};
 use crate::context::stop::EarlyExit;
 
 /// How many registers there are.
@@ -25,19 +21,18 @@ pub(super) const HASH_BITS: u32 = 64 - REGISTERS.trailing_zeros();
 
 const MAGIC: &[u8] = b"HYLL";
 const DENSE: u8 = 0;
-const SPARSE: u8 = 1;
-const HEAD_BYTES: usize = 16;
+pub(super) const SPARSE: u8 = 1;
+pub(super) const HEAD_BYTES: usize = 16;
 /// Bits of a dense register.
 const WIDTH: usize = 6;
-const DENSE_BYTES: usize = REGISTERS * WIDTH / 8;
-/// A sparse sketch that would be longer, including its header, becomes a dense one (as Redis does
-/// by default).
-const SPARSE_BYTES_MAX: usize = 3000;
-/// The highest number that a sparse register can hold.
-const SPARSE_MAX: u8 = 32;
+pub(super) const DENSE_BYTES: usize = REGISTERS * WIDTH / 8;
 
-fn head(encoding: u8) -> Vec<u8> {
-    let mut bytes = Vec::with_capacity(HEAD_BYTES + DENSE_BYTES);
+/// How many registers hold each value.
+pub(super) type Histogram = [u16; 1 << WIDTH];
+
+/// Starts a sketch, with capacity for `registers_bytes` after its header.
+pub(super) fn head(encoding: u8, registers_bytes: usize) -> Vec<u8> {
+    let mut bytes = Vec::with_capacity(HEAD_BYTES + registers_bytes);
     bytes.extend_from_slice(MAGIC);
     bytes.extend_from_slice(&[encoding, 0, 0, 0]);
     bytes.extend_from_slice(&(1_u64 << 63).to_le_bytes());
@@ -57,13 +52,37 @@ fn get(dense: &[u8], index: usize) -> u8 {
     number
 }
 
-fn set(dense: &mut [u8], index: usize, number: u8) {
-    let (byte, bit) = start(index);
-    let mask = (0x3f_u16 << bit).to_le_bytes();
-    let new = (u16::from(number) << bit).to_le_bytes();
-    for ((target, mask), new) in dense.iter_mut().skip(byte).zip(mask).zip(new) {
-        *target = (*target & !mask) | new;
+/// Overwrites registers of a dense sketch, without copying the other registers.
+#[derive(Debug, Default)]
+pub(super) struct DenseChange {
+    /// Each changed byte's offset in the sketch and its new value, in ascending order.
+    pub(super) bytes: Vec<(usize, [u8; 1])>,
+}
+
+impl DenseChange {
+    /// Sets the register `index` of `dense`. It must be above all registers that were set before.
+    fn set(&mut self, dense: &[u8], index: usize, number: u8) {
+        let (first, bit) = start(index);
+        let masks = (0x3f_u16 << bit).to_le_bytes();
+        let news = (u16::from(number) << bit).to_le_bytes();
+        for ((at, mask), new) in (first..).zip(masks).zip(news).filter(|((_, mask), _)| *mask != 0)
+        {
+            // The previous register may share this byte.
+            let changed = self.bytes.pop_if(|(last, _)| *last == HEAD_BYTES + at);
+            let old = changed.map(|(_, [byte])| byte).or(dense.get(at).copied());
+            self.bytes.push((HEAD_BYTES + at, [old.unwrap_or_default() & !mask | new]));
+        }
     }
+}
+
+/// How a sketch changes when elements are added.
+pub(super) enum Update {
+    /// No register has changed.
+    None,
+    /// Some registers of a dense sketch have changed.
+    Dense(DenseChange),
+    /// The new encoding of a sketch that was sparse.
+    Whole(Vec<u8>),
 }
 
 /// An encoded sketch, dense or sparse.
@@ -88,7 +107,12 @@ impl<'a> Sketch<'a> {
 
     /// Encodes the sketch as the string that is stored.
     pub(super) fn to_bytes(self) -> Vec<u8> {
-        [head(if self.is_dense { DENSE } else { SPARSE }).as_slice(), self.registers].concat()
+        [self.head().as_slice(), self.registers].concat()
+    }
+
+    /// The header with which Quorate stores this sketch.
+    pub(super) fn head(self) -> Vec<u8> {
+        head(if self.is_dense { DENSE } else { SPARSE }, 0)
     }
 
     /// True for the dense encoding, which stores every register separately.
@@ -96,59 +120,67 @@ impl<'a> Sketch<'a> {
         self.is_dense
     }
 
-    /// The runs of a sparse sketch, each as a value and the number of registers that have it.
-    fn runs(&self) -> impl Iterator<Item = (u8, usize)> + use<'a> {
-        let mut bytes = self.registers.iter().map(|byte| usize::from(*byte));
-        std::iter::from_fn(move || {
-            let first = bytes.next()?;
-            Some(match first >> 6 {
-                0 => (0, first + 1),
-                1 => (0, ((first & 0x3f) << 8 | bytes.next()?) + 1),
-                _ => (u8::try_from((first >> 2) & 0x1f).unwrap_or_default() + 1, (first & 3) + 1),
-            })
-        })
-    }
-
-    /// Raises the registers to the values in `seen` (pairs of index and value), and returns the
-    /// encoded sketch; `None` if no register has changed.
-    pub(super) fn with(self, mut seen: Vec<(usize, u8)>) -> Result<Option<Vec<u8>>, EarlyExit> {
+    /// Raises the registers to the values in `seen` (pairs of index and value).
+    pub(super) fn with(self, mut seen: Vec<(usize, u8)>) -> Result<Update, EarlyExit> {
         // Keep only the highest value for each register.
         seen.sort_unstable_by_key(|(index, number)| (*index, u8::MAX - number));
         seen.dedup_by_key(|(index, _)| *index);
-        if self.is_dense {
-            let is_news = |(index, number): &(usize, u8)| get(self.registers, *index) < *number;
-            seen.retain(is_news);
-            let mut bytes = self.to_bytes();
-            let registers = bytes.get_mut(HEAD_BYTES..).unwrap_or_default();
-            seen.iter().for_each(|(index, number)| set(registers, *index, *number));
-            return Ok((!seen.is_empty()).then_some(bytes));
+        if !self.is_dense {
+            return self.sparse_with(&seen);
         }
-        let (mut runs, mut at, mut is_changed) = (SparseWriter::default(), 0, false);
+        let mut change = DenseChange::default();
+        for (index, number) in seen {
+            if get(self.registers, index) < number {
+                change.set(self.registers, index, number);
+            }
+        }
+        Ok(if change.bytes.is_empty() { Update::None } else { Update::Dense(change) })
+    }
+
+    fn sparse_with(self, seen: &[(usize, u8)]) -> Result<Update, EarlyExit> {
+        let ends = [seen.first(), seen.last()].map(|end| end.map_or(0, |(index, _)| *index));
+        let window = Window::around(self.registers, ends).ok_or_else(damaged)?;
+        let (rest, behind) = self.registers.split_at(window.bytes.end);
+        let (before, inside) = rest.split_at(window.bytes.start);
+        let (mut runs, mut at, mut is_changed) = (SparseWriter::after(before), window.index, false);
         let mut news = seen.iter().copied().peekable();
-        for (number, length) in self.runs() {
-            let end = at + length;
+        for run in sparse::runs(inside) {
+            let end = at + run.length;
             while let Some((index, new)) = news.next_if(|(index, _)| *index < end) {
-                runs.push(number, index - at);
-                runs.push(number.max(new), 1);
-                is_changed |= new > number;
+                runs.push(run.number, index - at);
+                runs.push(run.number.max(new), 1);
+                is_changed |= new > run.number;
                 at = index + 1;
             }
-            runs.push(number, end - at);
+            runs.push(run.number, end - at);
             at = end;
         }
-        if at != REGISTERS {
-            return Err(damaged());
-        }
         if !is_changed {
-            return Ok(None);
+            return Ok(Update::None);
         }
-        if let Some(bytes) = runs.finish() {
-            return Ok(Some(bytes));
+        if let Some(bytes) = runs.finish(behind) {
+            return Ok(Update::Whole(bytes));
         }
-        let mut all = Registers::default();
-        all.merge(&self)?;
+        let mut all = Registers::ZERO;
+        self.merge_into(&mut all)?;
         seen.iter().for_each(|(index, number)| all.raise(*index, *number));
-        Ok(Some(all.to_bytes(true)))
+        Ok(Update::Whole(encode(&all, true)))
+    }
+
+    /// Raises each register of `all` to at least its value in this sketch.
+    pub(super) fn merge_into(self, all: &mut Registers) -> Result<(), EarlyExit> {
+        if self.is_dense {
+            all.merge_dense(self.registers);
+            return Ok(());
+        }
+        let mut at = 0;
+        for run in sparse::runs(self.registers) {
+            if run.number > 0 {
+                (at..at + run.length).for_each(|index| all.raise(index, run.number));
+            }
+            at += run.length;
+        }
+        if at == REGISTERS { Ok(()) } else { Err(damaged()) }
     }
 }
 
@@ -157,120 +189,22 @@ fn damaged() -> EarlyExit {
     Reply::Error(ReplyError::own("INVALIDOBJ Corrupted HLL object detected")).into()
 }
 
-/// Writes a sparse sketch.
-struct SparseWriter {
-    bytes: Vec<u8>,
-    number: u8,
-    length: usize,
-    fits: bool,
-}
-
-impl Default for SparseWriter {
-    fn default() -> Self {
-        Self { bytes: head(SPARSE), number: 0, length: 0, fits: true }
-    }
-}
-
-impl SparseWriter {
-    /// Appends `length` registers with the value `number`.
-    fn push(&mut self, number: u8, length: usize) {
-        if length > 0 && number != self.number {
-            self.end_run();
-            (self.number, self.length) = (number, 0);
-        }
-        self.length += length;
-    }
-
-    fn end_run(&mut self) {
-        self.fits &= self.number <= SPARSE_MAX && self.bytes.len() <= SPARSE_BYTES_MAX;
-        while self.fits && self.length > 0 {
-            let [low, high, ..] = (self.length - 1).to_le_bytes();
-            let written = match (self.number, self.length) {
-                (0, ..=64) => {
-                    self.bytes.push(low);
-                    self.length
-                }
-                (0, _) => {
-                    self.bytes.extend_from_slice(&[0x40 | high, low]);
-                    self.length
-                }
-                (number, length) => {
-                    let length = length.min(4);
-                    let [low, ..] = (length - 1).to_le_bytes();
-                    self.bytes.push(0x80 | (number - 1) << 2 | low);
-                    length
-                }
-            };
-            self.length -= written;
-        }
-    }
-
-    /// The encoded sketch; `None` if the registers do not fit the sparse encoding.
-    fn finish(mut self) -> Option<Vec<u8>> {
-        self.end_run();
-        (self.fits && self.bytes.len() <= SPARSE_BYTES_MAX).then_some(self.bytes)
-    }
-}
-
-/// All registers, decoded to one byte each.
-pub(super) struct Registers(Vec<u8>);
-
-impl Default for Registers {
-    fn default() -> Self {
-        Self(vec![0; REGISTERS])
-    }
-}
-
-impl Registers {
-    /// Returns how many registers hold each value.
-    pub(super) fn histogram(&self) -> [u32; 64] {
-        let mut counts = [0; 64];
-        for number in &self.0 {
-            if let Some(count) = counts.get_mut(usize::from(*number)) {
-                *count += 1;
+/// Encodes a sketch: dense if `is_dense` is set or the registers do not fit the sparse encoding.
+pub(super) fn encode(all: &Registers, is_dense: bool) -> Vec<u8> {
+    if !is_dense {
+        let mut runs = SparseWriter::after(b"");
+        for group in all.groups() {
+            match group {
+                [0, 0, 0, 0] => runs.push(0, group.len()),
+                _ => group.iter().for_each(|number| runs.push(*number, 1)),
             }
         }
-        counts
-    }
-
-    fn raise(&mut self, index: usize, number: u8) {
-        if let Some(register) = self.0.get_mut(index) {
-            *register = number.max(*register);
-        }
-    }
-
-    /// Merges another sketch by taking the maximum of each register.
-    pub(super) fn merge(&mut self, other: &Sketch<'_>) -> Result<(), EarlyExit> {
-        if other.is_dense {
-            for (index, register) in self.0.iter_mut().enumerate() {
-                *register = get(other.registers, index).max(*register);
-            }
-            return Ok(());
-        }
-        let mut rest = self.0.as_mut_slice();
-        for (number, length) in other.runs() {
-            let (run, behind) = rest.split_at_mut_checked(length).ok_or_else(damaged)?;
-            run.iter_mut().for_each(|register| *register = number.max(*register));
-            rest = behind;
-        }
-        if rest.is_empty() { Ok(()) } else { Err(damaged()) }
-    }
-
-    /// Encodes the sketch: dense if `is_dense` is set or the registers do not fit the sparse
-    /// encoding.
-    pub(super) fn to_bytes(&self, is_dense: bool) -> Vec<u8> {
-        let sparse = || {
-            let mut runs = SparseWriter::default();
-            self.0.iter().for_each(|number| runs.push(*number, 1));
-            runs.finish()
-        };
-        if let Some(bytes) = (!is_dense).then(sparse).flatten() {
+        if let Some(bytes) = runs.finish(b"") {
             return bytes;
         }
-        let mut bytes = head(DENSE);
-        bytes.resize(HEAD_BYTES + DENSE_BYTES, 0);
-        let registers = bytes.get_mut(HEAD_BYTES..).unwrap_or_default();
-        self.0.iter().enumerate().for_each(|(index, number)| set(registers, index, *number));
-        bytes
     }
+    let mut bytes = head(DENSE, DENSE_BYTES);
+    bytes.resize(HEAD_BYTES + DENSE_BYTES, 0);
+    all.pack(bytes.get_mut(HEAD_BYTES..).unwrap_or_default());
+    bytes
 }

@@ -60,7 +60,7 @@ pub(crate) fn put_parts(
     WriteContext::check_length(end)?;
     let total = end.max(old.as_ref().map_or(0, Record::payload_len));
     let head = on.string_head(Encoding::Raw, old.as_ref().and_then(Record::expire_ms));
-    if let Some(long) = old.take_if(|old| old.is_long_string()) {
+    if let Some(long) = old.take_if(|old| on.store.must_splice(old, total)) {
         on.store.splice(place, long, head, patches)?;
         on.notify(place, event);
         return Ok(total);
