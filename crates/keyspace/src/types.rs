@@ -2,6 +2,7 @@
 //! modules contain code that several types share.
 
 pub(crate) mod bitmap;
+mod candidates;
 pub(crate) mod data_type;
 pub(crate) mod dictionary;
 pub(crate) mod editing;

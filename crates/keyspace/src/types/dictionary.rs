@@ -15,7 +15,7 @@
 use std::ops::ControlFlow;
 
 use bytes::Bytes;
-use quorate_api::Reply;
+use quorate_api::{Args, Reply};
 use quorate_engine::{EngineError, FoundValue, Reader};
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -24,6 +24,7 @@ use crate::layout::codec::Decoder;
 use crate::layout::copies::CopyArena;
 use crate::layout::record::Record;
 use crate::layout::space::{self, KeyBuf, damaged};
+use crate::store::hint;
 
 /// The tag of records with elements by name, among all records of a collection.
 const BY_NAME: u8 = 0;
@@ -68,6 +69,7 @@ impl LargeMeta {
     }
 
     /// The key of the record of the element called `name`.
+    #[inline]
     pub(crate) fn key(&self, name: &[u8]) -> KeyBuf {
         let mut key = self.from(hash(name));
         key.push(name);
@@ -75,6 +77,7 @@ impl LargeMeta {
     }
 
     /// The key prefix of the elements whose names have this hash.
+    #[inline]
     pub(super) fn from(&self, hash: u32) -> KeyBuf {
         let mut key = space::sub(self.object, &[BY_NAME]);
         key.push(&hash.to_be_bytes());
@@ -111,11 +114,36 @@ impl LargeMeta {
         last: u32,
         visitor: Visitor<'_>,
     ) -> Result<(), EngineError> {
-        let end = self.after(last);
+        self.visit_keys(reader, &self.from(first), &self.after(last), visitor)
+    }
+
+    /// Visits the elements that follow the one called `name`.
+    pub(crate) fn visit_after(
+        &self,
+        reader: &dyn Reader,
+        name: &[u8],
+        visitor: Visitor<'_>,
+    ) -> Result<(), EngineError> {
+        self.visit_keys(reader, self.key(name).push(b"\0"), &self.after(u32::MAX), visitor)
+    }
+
+    fn visit_keys(
+        &self,
+        reader: &dyn Reader,
+        from: &KeyBuf,
+        to: &KeyBuf,
+        visitor: Visitor<'_>,
+    ) -> Result<(), EngineError> {
         let head = self.from(0).as_slice().len();
-        reader.visit(self.from(first).as_slice(), end.as_slice(), &mut |key, value| {
+        reader.visit(from.as_slice(), to.as_slice(), &mut |key, value| {
             visitor(key.get(head..).unwrap_or_default(), value)
         })
+    }
+
+    /// How many elements have hashes from `first` to `last`, if the hashes are evenly distributed.
+    pub(crate) fn expected_between(&self, first: u32, last: u32) -> u64 {
+        let share = u128::from(self.count) * u128::from(last - first);
+        u64::try_from(share >> u32::BITS).unwrap_or(u64::MAX)
     }
 }
 
@@ -178,6 +206,18 @@ impl<'a> Dictionary<'a> {
         }
     }
 
+    /// Every few elements, tells the engine which records the command will read next. The command
+    /// has reached its `nth` element, and `names` are the elements from there on.
+    #[inline]
+    pub(crate) fn expect(&self, nth: usize, names: impl ExactSizeIterator<Item: AsRef<[u8]>>) {
+        if let Form::Spread(spread) = &self.form
+            && nth.is_multiple_of(hint::EXPECTED_MAX)
+            && names.len() > 2
+        {
+            hint::give(self.reader, names.map(|name| spread.key(name.as_ref())));
+        }
+    }
+
     /// Visits all elements.
     pub(crate) fn visit(&self, visitor: Visitor<'_>) -> Result<(), EngineError> {
         match &self.form {
@@ -229,6 +269,21 @@ impl<'a> Dictionary<'a> {
     pub(crate) fn reader(&self) -> &'a dyn Reader {
         self.reader
     }
+}
+
+/// Returns an array with one reply for each name from argument 2 on. `reply` gets the name and the
+/// element's value, which is `None` if the element or the whole `collection` is missing.
+pub(crate) fn reply_each(
+    collection: Option<&Dictionary<'_>>,
+    args: Args<'_>,
+    reply: impl Fn(&[u8], Option<FoundValue<'_>>) -> Result<Reply, EngineError>,
+) -> Result<Reply, EngineError> {
+    let mut replies = Vec::with_capacity(args.len() - 2);
+    for (nth, name) in args.iter_from(2).enumerate() {
+        collection.inspect(|all| all.expect(nth, args.iter_from(2 + nth)));
+        replies.push(reply(name, collection.map_or(Ok(None), |all| all.get(name))?)?);
+    }
+    Ok(Reply::Array(replies))
 }
 
 /// An element's value as a reply. A small one is copied, as in [`Record::reply`].

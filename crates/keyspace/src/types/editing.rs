@@ -12,7 +12,6 @@ use crate::context::stop::EarlyExit;
 use crate::layout::record::{Encoding, Head, RecordSummary};
 use crate::store::KeyLocation;
 use crate::store::event::Event;
-use crate::store::hint;
 
 /// The maximum element length at which Redis stores a collection in its compact encoding.
 const COMPACT_BYTES_MAX: usize = 64;
@@ -177,8 +176,7 @@ impl<'k> Editor<'k> {
         }
     }
 
-    /// Every few elements, tells the engine which records the command will read next. The command
-    /// has reached its `nth` element, and `names` are the elements from there on.
+    /// As [`Dictionary::expect`].
     #[inline]
     pub(crate) fn expect(
         &self,
@@ -186,12 +184,7 @@ impl<'k> Editor<'k> {
         nth: usize,
         names: impl ExactSizeIterator<Item: AsRef<[u8]>>,
     ) {
-        if let Form::Spread(spread) = &self.form
-            && nth.is_multiple_of(hint::EXPECTED_MAX)
-            && names.len() > 2
-        {
-            hint::give(on.store.engine(), names.map(|name| spread.key(name.as_ref())));
-        }
+        self.dictionary(on).expect(nth, names);
     }
 
     /// Sets the element called `name`. Returns false if the element is new.

@@ -107,16 +107,8 @@ impl MemberBuffer {
         if self.len() == self.different {
             return;
         }
-        self.sort_by_hash();
+        self.remove_repeats(join);
         let names = &mut self.names;
-        self.members.dedup_by(|later, first| {
-            let is_same = later.hash == first.hash && later.name(names) == first.name(names);
-            if is_same {
-                first.score = join(first.score, later.score);
-            }
-            is_same
-        });
-        self.members.sort_unstable_by_key(|member| member.start);
         let mut end = 0;
         for member in &mut self.members {
             let bytes = (member.len as usize).max(1);
@@ -127,11 +119,39 @@ impl MemberBuffer {
         self.different = self.len();
     }
 
-    /// Sorts the members in the order of a large collection's records.
+    /// The first half of [`MemberBuffer::unite`], which leaves the names in place.
+    fn remove_repeats(&mut self, join: impl Fn(f64, f64) -> f64) {
+        /// Marks a repeated member. No name begins there.
+        const REPEATED: usize = usize::MAX;
+        let (members, names) = (&mut self.members, &self.names);
+        let mut order = Vec::from_iter(members.iter().map(|member| member.hash).zip(0_usize..));
+        // Each large set has added its members in this order, and a stable sort merges such runs.
+        order.sort_by_key(|(hash, _)| *hash);
+        for group in order.chunk_by_mut(|one, other| one.0 == other.0) {
+            if group.len() > 2 {
+                group.sort_by_key(|(_, at)| members.get(*at).map(|member| member.name(names)));
+            }
+            let mut places = group.iter().map(|(_, at)| *at);
+            let mut kept = places.next().unwrap_or_default();
+            for at in places {
+                match members.get_disjoint_mut([kept, at]) {
+                    Ok([first, later]) if first.name(names) == later.name(names) => {
+                        first.score = join(first.score, later.score);
+                        later.start = REPEATED;
+                    }
+                    _ => kept = at,
+                }
+            }
+        }
+        members.retain(|member| member.start != REPEATED);
+    }
+
+    /// Sorts the members in the order of a large collection's records. The sort is stable, because
+    /// that is faster for the sorted runs that large sets have added.
     pub(crate) fn sort_by_hash(&mut self) {
-        let rest = |member: &Member| (member.name(&self.names), member.start);
-        self.members.sort_unstable_by(|one, other| {
-            one.hash.cmp(&other.hash).then_with(|| rest(one).cmp(&rest(other)))
+        let names = &self.names;
+        self.members.sort_by(|one, other| {
+            one.hash.cmp(&other.hash).then_with(|| one.name(names).cmp(other.name(names)))
         });
     }
 

@@ -84,6 +84,7 @@ fn put_bytes(out: &mut Vec<u8>, bytes: &[u8]) {
     out.extend_from_slice(bytes);
 }
 
+#[inline]
 fn take<'a>(bytes: &'a [u8], at: &mut usize) -> Option<&'a [u8]> {
     let first = usize::from(*bytes.get(*at)?);
     *at += 1;
@@ -97,6 +98,7 @@ fn take<'a>(bytes: &'a [u8], at: &mut usize) -> Option<&'a [u8]> {
     Some(taken)
 }
 
+#[inline]
 fn next<'a>(bytes: &'a [u8], at: &mut usize) -> Option<Element<'a>> {
     let start = *at;
     let (name, value) = (take(bytes, at)?, take(bytes, at)?);

@@ -33,17 +33,31 @@ const FEW: u64 = 256;
 /// After this many attempts without finding an element, the names probably have similar hashes by
 /// design. An element is then chosen by scanning all elements.
 const TRIES_MAX: usize = 64;
-/// The cost of drawing one element, in elements that a scan passes in the same time.
-const DRAW_COST: u64 = 128;
 /// The maximum number of elements that a command may request when repeats are allowed. The limit is
 /// needed because the reply holds them all.
 pub(crate) const REPEATED_MAX: u64 = 1 << 20;
+
+/// The cost of drawing one element, in elements that a scan passes in the same time. It decides
+/// which of the two is used, and so which elements a seed selects.
+#[derive(Clone, Copy)]
+pub(crate) struct DrawCost(u64);
+
+impl DrawCost {
+    /// The cost that every version assumes within an entry.
+    pub(crate) const REPLICATED: Self = Self(128);
+    const LOCAL: Self = Self(32);
+
+    /// True if drawing `count` elements is cheaper than scanning `all`.
+    fn is_cheaper(self, count: u64, all: u64) -> bool {
+        count.saturating_mul(self.0) < all
+    }
+}
 
 impl ReadContext<'_> {
     /// Charges the read's budget for drawing from a collection of `there` elements: up to `count`
     /// distinct ones, or that many with repeats if `count` is negative. Counting reads would not be
     /// enough, because a draw need not read a record.
-    pub(crate) fn draw(&self, count: Option<i64>, there: u64) -> Result<(), EngineError> {
+    pub(crate) fn draw(&self, count: Option<i64>, there: u64) -> Result<DrawCost, EngineError> {
         // The memory per drawn element: the element, a copy of a short name, and two replies.
         const DRAWN_BYTES: usize = 192;
         let count = match count.unwrap_or(1) {
@@ -52,7 +66,9 @@ impl ReadContext<'_> {
             different => different.unsigned_abs().min(there),
         };
         self.budgeted.spend_bytes(count, 0)?;
-        self.budgeted.keep(usize::try_from(count).unwrap_or(usize::MAX).saturating_mul(DRAWN_BYTES))
+        self.budgeted
+            .keep(usize::try_from(count).unwrap_or(usize::MAX).saturating_mul(DRAWN_BYTES))?;
+        Ok(if self.is_replicated { DrawCost::REPLICATED } else { DrawCost::LOCAL })
     }
 }
 
@@ -125,14 +141,15 @@ pub(crate) fn expect(reader: &dyn Reader, upcoming: impl Iterator<Item = (LargeM
 pub(crate) fn different(
     of: &Dictionary<'_>,
     count: u64,
+    cost: DrawCost,
     chance: &mut SplitMix,
 ) -> Result<Vec<Element>, EngineError> {
     let all = of.len();
     if count == 1 {
         return Ok(Vec::from_iter(one(of, chance)?));
     }
-    let mut found = Vec::new();
-    if count.saturating_mul(DRAW_COST) < all {
+    let mut found = Vec::with_capacity(usize::try_from(count.min(all).min(FEW)).unwrap_or(0));
+    if cost.is_cheaper(count, all) {
         let mut names = BTreeSet::new();
         while (names.len() as u64) < count {
             let Some((name, value)) = one(of, chance)? else { break };
@@ -160,15 +177,16 @@ pub(crate) fn different(
 pub(crate) fn repeated(
     of: &Dictionary<'_>,
     count: u64,
+    cost: DrawCost,
     chance: &mut SplitMix,
 ) -> Result<Vec<Element>, EarlyExit> {
     let all = of.len();
-    if count <= REPEATED_MAX && count.saturating_mul(DRAW_COST) < all {
+    if count <= REPEATED_MAX && cost.is_cheaper(count, all) {
         let drawn = (0..count).filter_map(|_| one(of, chance).transpose());
         return within_a_reply(drawn);
     }
     let count = i64::try_from(count).unwrap_or(i64::MAX);
-    among(different(of, all, chance)?, -count, chance)
+    among(different(of, all, cost, chance)?, -count, chance)
 }
 
 /// Draws `count` distinct elements from `elements`. A negative `count` draws that many elements and

@@ -1,4 +1,4 @@
-//! Checks whether a member occurs in any of the sets that SDIFF or ZDIFF subtracts from its first
+//! Removes the members that occur in any of the sets that SDIFF or ZDIFF subtracts from its first
 //! set.
 //!
 //! Looking up every member in each of many small sets would cost O(members * sets). The small sets
@@ -9,6 +9,7 @@ use std::ops::ControlFlow;
 
 use quorate_engine::EngineError;
 
+use super::candidates::Candidates;
 use super::dictionary::{Dictionary, hash};
 
 /// Up to this many sets, plain lookups are as cheap as collecting hashes.
@@ -18,7 +19,7 @@ const FEW_SETS: usize = 2;
 const HASHES_MAX: u64 = 1 << 20;
 
 pub(crate) struct ExcludedSets<'a> {
-    /// The sets in which every member is looked up.
+    /// The sets that are searched for every member.
     searched: Vec<&'a Dictionary<'a>>,
     /// The hash of each member of the other sets, with its set; sorted by hash.
     hashes: Vec<(u32, &'a Dictionary<'a>)>,
@@ -45,12 +46,18 @@ impl<'a> ExcludedSets<'a> {
         Ok(Self { searched, hashes })
     }
 
-    /// True when any of the sets has `member`.
-    pub(crate) fn has(&self, member: &[u8]) -> Result<bool, EngineError> {
-        let wanted = hash(member);
+    /// Removes the `candidates` that any of the sets has.
+    pub(crate) fn remove_from(&self, candidates: &mut Candidates) -> Result<(), EngineError> {
+        if !self.hashes.is_empty() {
+            candidates.exclude(|hash, member| self.has_indexed(hash, member))?;
+        }
+        self.searched.iter().try_for_each(|set| candidates.subtract(set))
+    }
+
+    /// True when any of the sets whose hashes are kept has `member`, whose hash is `wanted`.
+    fn has_indexed(&self, wanted: u32, member: &[u8]) -> Result<bool, EngineError> {
         let from = self.hashes.partition_point(|(hash, _)| *hash < wanted);
-        let likely = self.hashes.iter().skip(from).take_while(|(hash, _)| *hash == wanted);
-        for set in likely.map(|(_, set)| set).chain(&self.searched) {
+        for (_, set) in self.hashes.iter().skip(from).take_while(|(hash, _)| *hash == wanted) {
             if set.get(member)?.is_some() {
                 return Ok(true);
             }

@@ -65,13 +65,11 @@ pub(crate) fn hmget(on: &ReadContext<'_>, args: Args<'_>) -> Outcome {
     let record = find(on, args)?;
     let hash = record.as_ref().map(|record| Dictionary::of(on.reader, record)).transpose()?;
     let gone = record.as_ref().map(|record| ExpiredFields::of(on, record));
-    let value = |field| {
-        let found = hash.as_ref().map_or(Ok(None), |hash| hash.get(field))?;
+    Ok(dictionary::reply_each(hash.as_ref(), args, |field, found| {
         let is_gone = gone.as_ref().map_or(Ok(false), |gone| gone.has(field))?;
         let found = found.filter(|_| !is_gone);
         Ok(found.map_or(Reply::Nil, |value| dictionary::reply(&value, on.copies)))
-    };
-    args.iter_from(2).map(value).collect::<Result<_, _>>().map(Reply::Array)
+    })?)
 }
 
 /// HLEN key.
@@ -146,6 +144,7 @@ fn draw_without(
     on: &ReadContext<'_>,
     (hash, gone): (&Dictionary<'_>, &BTreeSet<Vec<u8>>),
     count: i64,
+    cost: random::DrawCost,
     chance: &mut SplitMix,
 ) -> Result<Vec<Element>, EarlyExit> {
     let (wanted, expired) = (count.unsigned_abs(), gone.len() as u64);
@@ -153,15 +152,19 @@ fn draw_without(
     let are_few = wanted.saturating_add(expired) < hash.len() / 2;
     let reads_all = !are_few || !on.may_answer_as_in(DRAW_FORMAT)?;
     if reads_all || count >= 0 {
-        let mut left =
-            random::different(hash, if reads_all { hash.len() } else { wanted + expired }, chance)?;
+        let mut left = random::different(
+            hash,
+            if reads_all { hash.len() } else { wanted + expired },
+            cost,
+            chance,
+        )?;
         left.retain(is_left);
         return random::among(left, count, chance);
     }
     // More than half of the fields have not expired, so this loop ends soon.
     let mut found = Vec::new();
     while let missing @ 1.. = wanted - found.len() as u64 {
-        found.extend(random::repeated(hash, missing, chance)?.into_iter().filter(is_left));
+        found.extend(random::repeated(hash, missing, cost, chance)?.into_iter().filter(is_left));
     }
     Ok(found)
 }
@@ -179,11 +182,11 @@ pub(crate) fn hrandfield(on: &ReadContext<'_>, args: Args<'_>) -> Outcome {
         return Ok(if count.is_some() { Reply::Array(Vec::new()) } else { Reply::Nil });
     };
     let hash = Dictionary::of(on.reader, &record)?;
-    on.draw(count, hash.len())?;
+    let cost = on.draw(count, hash.len())?;
     let mut chance = SplitMix::new(on.random());
     let gone = ExpiredFields::of(on, &record).all()?;
     if !gone.is_empty() {
-        let mut found = draw_without(on, (&hash, &gone), count.unwrap_or(1), &mut chance)?;
+        let mut found = draw_without(on, (&hash, &gone), count.unwrap_or(1), cost, &mut chance)?;
         return Ok(match count {
             None => found.pop().map_or(Reply::Nil, |(field, _)| Reply::Bulk(field.into())),
             Some(_) => told(found, with_values),
@@ -194,9 +197,9 @@ pub(crate) fn hrandfield(on: &ReadContext<'_>, args: Args<'_>) -> Outcome {
         return Ok(field.map_or(Reply::Nil, |(field, _)| Reply::Bulk(field.into())));
     };
     let found = if count < 0 {
-        random::repeated(&hash, count.unsigned_abs(), &mut chance)?
+        random::repeated(&hash, count.unsigned_abs(), cost, &mut chance)?
     } else {
-        random::different(&hash, count.unsigned_abs(), &mut chance)?
+        random::different(&hash, count.unsigned_abs(), cost, &mut chance)?
     };
     Ok(told(found, with_values))
 }

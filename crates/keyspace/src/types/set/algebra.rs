@@ -13,6 +13,7 @@ use crate::context::reading::ReadContext;
 use crate::context::stop::wrong_type;
 use crate::context::stop::{EarlyExit, Outcome};
 use crate::layout::record::Record;
+use crate::types::candidates::Candidates;
 use crate::types::dictionary::Dictionary;
 use crate::types::editing::Editor;
 use crate::types::gathered::MemberBuffer;
@@ -86,40 +87,18 @@ fn operate(
             sets.sort_by_key(|set| set.as_ref().map_or(0, Dictionary::len));
             let Some(sets) = sets.into_iter().collect::<Option<Vec<_>>>() else { return Ok(()) };
             let Some((first, others)) = sets.split_first() else { return Ok(()) };
-            let is_in_all = |member: &[u8]| {
-                for other in others {
-                    if other.get(member)?.is_none() {
-                        return Ok(false);
-                    }
-                }
-                Ok(true)
+            let keep_common = |batch: &mut Candidates| {
+                others.iter().try_for_each(|other| batch.intersect(other, &mut |_, _| Ok(())))
             };
-            select(first, is_in_all, take)
+            Candidates::select(first, |_| Ok(0.0), keep_common, &mut |member, _| take(member))
         }
         Operation::Subtract => {
             let Some((Some(first), others)) = sets.split_first() else { return Ok(()) };
             let others = ExcludedSets::new(others.iter().flatten().collect(), first.len())?;
-            select(first, |member| others.has(member).map(|has| !has), take)
+            let remove_others = |batch: &mut Candidates| others.remove_from(batch);
+            Candidates::select(first, |_| Ok(0.0), remove_others, &mut |member, _| take(member))
         }
     }
-}
-
-/// The members of `first` for which `is_wanted` is true.
-fn select(
-    first: &Dictionary<'_>,
-    is_wanted: impl Fn(&[u8]) -> Result<bool, EngineError>,
-    take: MemberSink<'_>,
-) -> Result<(), EngineError> {
-    let mut failed = None;
-    first.visit(&mut |member, _| match is_wanted(member) {
-        Ok(true) => take(member),
-        Ok(false) => ControlFlow::Continue(()),
-        Err(error) => {
-            failed = Some(error);
-            ControlFlow::Break(())
-        }
-    })?;
-    failed.map_or(Ok(()), Err)
 }
 
 /// SINTER, SUNION, SDIFF key [key ...].

@@ -98,7 +98,12 @@ pub(super) fn spop(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
     let mut set = Editor::open(on, args.at(1), Kind::Set)?;
     let mut chance = SplitMix::new(on.random());
     let reply = if let Some(count) = count {
-        let popped = random::different(&set.dictionary(on), count, &mut chance)?;
+        let popped = random::different(
+            &set.dictionary(on),
+            count,
+            random::DrawCost::REPLICATED,
+            &mut chance,
+        )?;
         let members = popped.iter().map(|(member, _)| pop(on, &mut set, member));
         Reply::Set(members.collect::<Result<_, _>>()?)
     } else {

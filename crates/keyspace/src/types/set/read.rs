@@ -8,7 +8,7 @@ use crate::context::number;
 use crate::context::reading::ReadContext;
 use crate::context::stop::Outcome;
 use crate::store::chance::SplitMix;
-use crate::types::dictionary::Dictionary;
+use crate::types::dictionary::{self, Dictionary};
 use crate::types::random;
 use crate::types::scan;
 
@@ -16,19 +16,16 @@ use crate::types::scan;
 pub(super) fn smismember(on: &ReadContext<'_>, args: Args<'_>) -> Outcome {
     let record = on.find_kind(args.at(1), Kind::Set)?;
     let set = record.as_ref().map(|record| Dictionary::of(on.reader, record)).transpose()?;
-    let has = |member| {
-        let found = set.as_ref().map_or(Ok(None), |set| set.get(member))?;
-        Ok(Reply::Int(i64::from(found.is_some())))
-    };
-    args.iter_from(2).map(has).collect::<Result<_, _>>().map(Reply::Array)
+    Ok(dictionary::reply_each(set.as_ref(), args, |_, found| {
+        Ok(Reply::Int(found.is_some().into()))
+    })?)
 }
 
 /// SISMEMBER key member.
 pub(super) fn sismember(on: &ReadContext<'_>, args: Args<'_>) -> Outcome {
-    Ok(match smismember(on, args)? {
-        Reply::Array(mut found) => found.pop().unwrap_or(Reply::Int(0)),
-        other => other,
-    })
+    let Some(record) = on.find_kind(args.at(1), Kind::Set)? else { return Ok(Reply::Int(0)) };
+    let found = Dictionary::of(on.reader, &record)?.get(args.at(2))?;
+    Ok(Reply::Int(found.is_some().into()))
 }
 
 /// SCARD key.
@@ -61,15 +58,17 @@ pub(super) fn srandmember(on: &ReadContext<'_>, args: Args<'_>) -> Outcome {
         return Ok(if count.is_some() { Reply::Array(Vec::new()) } else { Reply::Nil });
     };
     let set = Dictionary::of(on.reader, &record)?;
-    on.draw(count, set.len())?;
+    let cost = on.draw(count, set.len())?;
     let mut chance = SplitMix::new(on.random());
     let found = match count {
         None => {
             let member = random::one(&set, &mut chance)?;
             return Ok(member.map_or(Reply::Nil, |(member, _)| Reply::Bulk(member.into())));
         }
-        Some(count) if count < 0 => random::repeated(&set, count.unsigned_abs(), &mut chance)?,
-        Some(count) => random::different(&set, count.unsigned_abs(), &mut chance)?,
+        Some(count) if count < 0 => {
+            random::repeated(&set, count.unsigned_abs(), cost, &mut chance)?
+        }
+        Some(count) => random::different(&set, count.unsigned_abs(), cost, &mut chance)?,
     };
     Ok(Reply::Array(found.into_iter().map(|(member, _)| Reply::Bulk(member.into())).collect()))
 }

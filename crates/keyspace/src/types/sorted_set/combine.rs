@@ -13,6 +13,7 @@ use crate::context::reading::ReadContext;
 use crate::context::stop::wrong_type;
 use crate::context::stop::{EarlyExit, Outcome};
 use crate::layout::record::Record;
+use crate::types::candidates::Candidates;
 use crate::types::dictionary::{Dictionary, Form};
 use crate::types::gathered::MemberBuffer;
 use crate::types::subtracted::ExcludedSets;
@@ -180,11 +181,6 @@ impl<'a> Source<'a> {
         if value.is_empty() || self.only_counts { Ok(1.0) } else { score::decode(value) }
     }
 
-    /// A member's score, without the weight.
-    fn score(&self, member: &[u8]) -> Result<Option<f64>, EngineError> {
-        self.all.get(member)?.map(|value| self.score_in(&value)).transpose()
-    }
-
     fn each(&self, take: Visitor<'_>) -> Result<(), EngineError> {
         let mut failed = None;
         self.all.visit(&mut |member, value| match self
@@ -224,15 +220,19 @@ fn inter(
     members: &mut MemberBuffer,
 ) -> Result<(), EngineError> {
     let Some((first, others)) = sources.split_first() else { return Ok(()) };
-    first.each(&mut |member, score| {
-        let mut sum = number_or_0(first.weight * score);
-        for other in others {
-            let Some(score) = other.score(member)? else { return Ok(ControlFlow::Continue(())) };
-            sum = options.aggregate.of(sum, other.weight * score);
-        }
+    let weighted = |value: &[u8]| Ok(number_or_0(first.weight * first.score_in(value)?));
+    let keep_common = |batch: &mut Candidates| {
+        others.iter().try_for_each(|other| {
+            batch.intersect(&other.all, &mut |sum, value| {
+                *sum = options.aggregate.of(*sum, other.weight * other.score_in(value)?);
+                Ok(())
+            })
+        })
+    };
+    Candidates::select(&first.all, weighted, keep_common, &mut |member, sum| {
         members.push(member, sum);
         let is_enough = options.limit > 0 && members.len() as u64 >= options.limit;
-        Ok(if is_enough { ControlFlow::Break(()) } else { ControlFlow::Continue(()) })
+        if is_enough { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
     })
 }
 
@@ -240,11 +240,11 @@ fn diff(sources: &[Source<'_>], members: &mut MemberBuffer) -> Result<(), Engine
     let Some((first, others)) = sources.split_first() else { return Ok(()) };
     let others =
         ExcludedSets::new(others.iter().map(|other| &other.all).collect(), first.all.len())?;
-    first.each(&mut |member, score| {
-        if !others.has(member)? {
-            members.push(member, score);
-        }
-        Ok(ControlFlow::Continue(()))
+    let (score, filter) =
+        (|value: &[u8]| first.score_in(value), |batch: &mut _| others.remove_from(batch));
+    Candidates::select(&first.all, score, filter, &mut |member, score| {
+        members.push(member, score);
+        ControlFlow::Continue(())
     })
 }
 

@@ -13,7 +13,7 @@ use crate::context::reading::ReadContext;
 use crate::context::stop::{EarlyExit, Outcome, wrong_arity};
 use crate::layout::record::Record;
 use crate::store::chance::SplitMix;
-use crate::types::dictionary::Dictionary;
+use crate::types::dictionary::{self, Dictionary};
 use crate::types::random;
 use crate::types::scan;
 
@@ -40,11 +40,9 @@ pub(super) fn zscore(on: &ReadContext<'_>, args: Args<'_>) -> Outcome {
 pub(super) fn zmscore(on: &ReadContext<'_>, args: Args<'_>) -> Outcome {
     let record = find(on, args)?;
     let set = record.as_ref().map(|record| Dictionary::of(on.reader, record)).transpose()?;
-    let score = |member| {
-        let score = set.as_ref().map_or(Ok(None), |set| score_of(set, member))?;
-        Ok(score.map_or(Reply::Nil, Reply::Double))
-    };
-    args.iter_from(2).map(score).collect::<Result<_, _>>().map(Reply::Array)
+    Ok(dictionary::reply_each(set.as_ref(), args, |_, found| {
+        found.map_or(Ok(Reply::Nil), |value| score::decode(&value).map(Reply::Double))
+    })?)
 }
 
 /// ZCARD key.
@@ -136,14 +134,16 @@ pub(super) fn zrandmember(on: &ReadContext<'_>, args: Args<'_>) -> Outcome {
         return Ok(if count.is_some() { Reply::Array(Vec::new()) } else { Reply::Nil });
     };
     let (set, mut chance) = (Dictionary::of(on.reader, &record)?, SplitMix::new(on.random()));
-    on.draw(count, set.len())?;
+    let cost = on.draw(count, set.len())?;
     let found = match count {
         None => {
             let member = random::one(&set, &mut chance)?;
             return Ok(member.map_or(Reply::Nil, |(member, _)| Reply::Bulk(member.into())));
         }
-        Some(count) if count < 0 => random::repeated(&set, count.unsigned_abs(), &mut chance)?,
-        Some(count) => random::different(&set, count.unsigned_abs(), &mut chance)?,
+        Some(count) if count < 0 => {
+            random::repeated(&set, count.unsigned_abs(), cost, &mut chance)?
+        }
+        Some(count) => random::different(&set, count.unsigned_abs(), cost, &mut chance)?,
     };
     if !with_scores {
         let members = found.into_iter().map(|(member, _)| Reply::Bulk(member.into()));

@@ -1,6 +1,8 @@
 //! Represents the circle or rectangle of a geospatial search, and computes the geohash cells that
 //! cover it.
 
+use std::f64::consts::{FRAC_PI_2, PI};
+
 use super::point::{Cell, Point, STEPS, degrees_of, meters_between};
 
 /// The shape of a search area, with its size in metres.
@@ -13,8 +15,55 @@ pub(super) enum Shape {
 /// The area that is searched: a shape around a center.
 #[derive(Debug)]
 pub(super) struct Area {
-    pub(super) middle: Point,
-    pub(super) shape: Shape,
+    middle: Point,
+    shape: Shape,
+    bound: Bound,
+}
+
+/// Rules out most points around an area without trigonometric functions. It computes a lower bound
+/// for the haversine of their distance, so it never changes a result.
+#[derive(Debug)]
+struct Bound {
+    /// The largest difference in latitude, in radians.
+    up_max: f64,
+    /// The weights of the squared sines of half the differences in latitude and in longitude.
+    weights: [f64; 2],
+    haversine_max: f64,
+}
+
+impl Bound {
+    /// Covers all rounding errors many times over, as a factor and in radians (6 mm).
+    const MARGIN: f64 = 1e-9;
+
+    fn of(middle: Point, shape: Shape) -> Self {
+        let widen = |number: f64| number * (1.0 + Self::MARGIN) + Self::MARGIN;
+        let angle = |meters: f64| widen(degrees_of(meters).to_radians());
+        let (up_max, reach) = match shape {
+            Shape::Circle { radius } => (angle(radius), angle(radius)),
+            Shape::Rectangle { width, height } => (angle(height / 2.0), angle(width / 2.0)),
+        };
+        let latitude = middle.latitude.to_radians().abs();
+        let cosine_min = libm::cos((latitude + up_max).min(FRAC_PI_2));
+        let weights = match shape {
+            Shape::Circle { .. } => [1.0, libm::cos(latitude) * cosine_min],
+            // A rectangle's width is measured at the latitude of the point.
+            Shape::Rectangle { .. } => [0.0, cosine_min * cosine_min],
+        };
+        let sine = widen(libm::sin(reach.min(PI) / 2.0));
+        Self { up_max, weights, haversine_max: sine * sine }
+    }
+
+    #[inline]
+    fn excludes(&self, middle: &Point, point: &Point) -> bool {
+        let up = (point.latitude - middle.latitude).abs().to_radians();
+        let across = (point.longitude - middle.longitude).abs().to_radians();
+        // The first two terms of the sine's series are a lower bound for it.
+        let [up_sine, across_sine] = [up, across.min(2.0 * PI - across)]
+            .map(|angle| angle / 2.0 - angle * angle * angle * (1.0 / 48.0));
+        let haversine =
+            self.weights[0] * up_sine * up_sine + self.weights[1] * across_sine * across_sine;
+        up > self.up_max || haversine > self.haversine_max
+    }
 }
 
 /// Half of the map's width at the equator, in metres.
@@ -37,9 +86,18 @@ fn steps(mut meters: f64, latitude: f64) -> u32 {
 }
 
 impl Area {
+    pub(super) fn new(middle: Point, shape: Shape) -> Self {
+        Self { middle, shape, bound: Bound::of(middle, shape) }
+    }
+
     /// Returns the distance from `point` to the area's center, or `None` if the point is outside
     /// the area.
+    #[inline]
     pub(super) fn distance(&self, point: &Point) -> Option<f64> {
+        if self.bound.excludes(&self.middle, point) { None } else { self.exact_distance(point) }
+    }
+
+    fn exact_distance(&self, point: &Point) -> Option<f64> {
         let is_inside = match self.shape {
             Shape::Circle { radius } => {
                 let distance = self.middle.meters_to(point);
@@ -113,7 +171,39 @@ impl Area {
 
 #[cfg(test)]
 mod tests {
+    use super::*;
+    use crate::store::chance::SplitMix;
     use crate::testing::play;
+
+    #[test]
+    fn the_bound_excludes_most_points_outside_an_area_and_none_on_its_edge() {
+        const SEED: u64 = 1;
+        println!("seed {SEED}");
+        let mut chance = SplitMix::new(SEED);
+        let mut within = |most: f64| (chance.below(1 << 40) as f64 / 2_f64.powi(39) - 1.0) * most;
+        let (mut outside, mut excluded) = (0, 0);
+        for _ in 0..20_000 {
+            let middle = Point { longitude: within(180.0), latitude: within(85.0) };
+            let degrees = libm::pow(10.0, within(5.5) - 3.0);
+            let point = Point {
+                longitude: (middle.longitude + within(degrees) + 540.0) % 360.0 - 180.0,
+                latitude: (middle.latitude + within(degrees)).clamp(-85.0, 85.0),
+            };
+            let radius = middle.meters_to(&point);
+            let width = 2.0 * point.meters_to(&Point { longitude: middle.longitude, ..point });
+            let height = 2.0 * meters_between(point.latitude, middle.latitude);
+            for shape in [Shape::Circle { radius }, Shape::Rectangle { width, height }] {
+                let area = Area::new(middle, shape);
+                assert_eq!(area.distance(&point), Some(radius), "{area:?} {point:?}");
+            }
+            let smaller = Area::new(middle, Shape::Circle { radius: 0.9 * radius });
+            if (10.0..100_000.0).contains(&radius) {
+                outside += 1;
+                excluded += usize::from(smaller.bound.excludes(&middle, &point));
+            }
+        }
+        assert!(excluded > outside * 99 / 100, "{excluded} of {outside}");
+    }
 
     #[test]
     fn a_member_at_the_eastern_end_of_the_map_is_near_itself() {

@@ -46,6 +46,7 @@ fn spread(bits: u64) -> u64 {
 }
 
 /// The reverse of [`spread`].
+#[inline]
 fn gather(bits: u64) -> u32 {
     let halves = [
         (1, 0x3333_3333_3333_3333),
@@ -82,6 +83,7 @@ impl Cell {
     }
 
     /// The cell's edges: `[[west, east], [south, north]]`, in degrees.
+    #[inline(always)]
     pub(super) fn bounds(&self) -> [[f64; 2]; 2] {
         let degrees = |step: u32, most: f64| {
             let share = |step: f64| step / f64::from(1_u32 << self.steps);

@@ -28,7 +28,7 @@ struct FoundMember {
 
 /// Returns the members of `set` that match `request`, in the requested order.
 fn find(set: &Dictionary<'_>, request: &Request<'_>) -> Result<Vec<FoundMember>, EarlyExit> {
-    let area = Area { middle: request.middle, shape: request.shape };
+    let area = Area::new(request.middle, request.shape);
     let most = request.count.filter(|_| request.is_any).unwrap_or(usize::MAX);
     let mut found: Vec<FoundMember> = Vec::new();
     for cell in area.cells() {
