@@ -145,6 +145,10 @@ pub trait Session {
     /// popped for the client after it has disconnected.
     #[doc(hidden)]
     fn set_recipient(&mut self, _recipient: Arc<dyn Recipient>) {}
+    /// Allows the session to return [encoded](crate::encoded) lists for reads, also within other
+    /// replies.
+    #[doc(hidden)]
+    fn accept_encoded(&mut self) {}
     /// Returns whether the session's commands wait out an outage, because a connection of the same
     /// user and host is processing a job.
     #[doc(hidden)]

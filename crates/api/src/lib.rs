@@ -22,6 +22,8 @@ pub mod counters;
 pub mod delivery;
 pub mod double;
 pub mod duration;
+#[doc(hidden)]
+pub mod encoded;
 pub mod error;
 pub mod event;
 pub mod eviction;

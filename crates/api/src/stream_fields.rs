@@ -18,14 +18,23 @@ pub fn put(out: &mut Vec<u8>, field: &[u8]) {
 /// results. Returns `None` if the last item is truncated.
 #[inline]
 pub fn read<T>(bytes: &[u8], take: impl FnMut(Range<usize>) -> T) -> Option<Vec<T>> {
-    let places = || std::iter::successors(place(bytes, 0), |field| place(bytes, field.end));
     // Count the items first, so that a reply allocates no more memory than it needs.
-    let (count, end) = places().fold((0, 0), |(count, _), field| (count + 1, field.end));
-    (end == bytes.len()).then(|| {
-        let mut fields = Vec::with_capacity(count);
-        fields.extend(places().map(take));
-        fields
-    })
+    let mut fields = Vec::with_capacity(count(bytes)?);
+    fields.extend(places(bytes).map(take));
+    Some(fields)
+}
+
+/// The number of field names and values in `bytes`; `None` if the last item is truncated.
+#[inline]
+pub fn count(bytes: &[u8]) -> Option<usize> {
+    let (count, end) = places(bytes).fold((0, 0), |(count, _), field| (count + 1, field.end));
+    (end == bytes.len()).then_some(count)
+}
+
+/// The byte range of each complete field name and value in `bytes`.
+#[inline]
+pub fn places(bytes: &[u8]) -> impl Iterator<Item = Range<usize>> {
+    std::iter::successors(place(bytes, 0), |field| place(bytes, field.end))
 }
 
 /// The range of the name or value whose length prefix begins at `at`.

@@ -247,6 +247,7 @@ impl Api for NodeApiProxy {
                 consistency: None,
                 acl_version: None,
                 sender: None,
+                accepts_encoded: false,
                 session: None,
             }),
         }
@@ -363,6 +364,7 @@ struct PendingSession {
     consistency: Option<Consistency>,
     acl_version: Option<AclVersion>,
     sender: Option<Sender>,
+    accepts_encoded: bool,
     session: Option<Box<dyn Session>>,
 }
 
@@ -374,6 +376,9 @@ impl PendingSession {
             session.set_consistency(self.consistency);
             self.sender.take().into_iter().for_each(|sender| session.act_as(sender));
             self.acl_version.into_iter().for_each(|acl_version| session.act_under(acl_version));
+            if self.accepts_encoded {
+                session.accept_encoded();
+            }
         }
         self.session.as_mut()
     }
@@ -441,6 +446,13 @@ impl Session for PendingSession {
         self.acl_version = Some(acl_version);
         if let Some(session) = &mut self.session {
             session.act_under(acl_version);
+        }
+    }
+
+    fn accept_encoded(&mut self) {
+        self.accepts_encoded = true;
+        if let Some(session) = &mut self.session {
+            session.accept_encoded();
         }
     }
 

@@ -8,6 +8,7 @@ pub(crate) mod foreign;
 pub(crate) mod housekeeping;
 pub(crate) mod index_counts;
 pub(crate) mod key_set;
+pub(crate) mod list_reply;
 pub(crate) mod record;
 pub mod reply_codec;
 pub mod reply_size;

@@ -57,6 +57,7 @@ pub use keyspace::frozen::{FetchedRecords, FrozenView};
 pub use keyspace::search_indexes::IndexDefinition;
 pub use keyspace::{Counters, DatabaseStats, Keyspace, Read};
 pub use layout::clock_offset::ClockOffset;
+pub use layout::list_reply::ListForm;
 pub use layout::revision::EntryContext;
 pub use layout::slot::{SLOTS, slot};
 pub use layout::system_space::CLUSTER_FORMAT;

@@ -12,6 +12,7 @@ use quorate_engine::{Engine, FoundValue, Reader};
 use crate::context::budget::Budget;
 use crate::keyspace::{Keyspace, Read};
 use crate::layout::index_counts::KeyCount;
+use crate::layout::list_reply::ListForm;
 use crate::layout::record::Record;
 use crate::layout::revision::EntryContext;
 use crate::layout::{slot, space, system_space};
@@ -89,9 +90,22 @@ impl TestKeyspace {
         self.keyspace.read(&budget, self.now_ms, self.db, spec, args.as_args()).expect("read")
     }
 
+    /// Executes a read that needs no later timestamp, without counting it, and with its lists in
+    /// `form`.
+    pub(crate) fn reply_in(&self, form: ListForm, line: &str) -> Reply {
+        let args = OwnedArgs::new(words(line));
+        let spec = command::lookup(args.as_args().at(0)).expect("a command of the table");
+        let (budget, view) = (Budget::of_an_entry(), self.keyspace.freeze());
+        let read = || view.read(&budget, self.now_ms, self.db, spec, args.as_args());
+        match budget.with_form(form, read).expect("read") {
+            Read::Reply(reply) => reply,
+            waits @ Read::NeedsTimestamp(_) => panic!("{line}: {waits:?}"),
+        }
+    }
+
     /// Executes a command line as a client would see it. A write is applied. A read is executed, if
     /// necessary after an entry with a later timestamp. The read must return the same reply inside
-    /// an entry.
+    /// an entry, and with encoded lists.
     pub(crate) fn run(&mut self, line: &str) -> Reply {
         let words = words(line);
         let spec = command::lookup(&words[0]).expect("a command of the table");
@@ -109,6 +123,12 @@ impl TestKeyspace {
                 }
             }
         };
+        if matches!(reply, Reply::Array(_) | Reply::Set(_) | Reply::Map(_))
+            && !spec.name.contains("RAND")
+        {
+            let encoded = self.reply_in(ListForm::Encoded, line);
+            assert!(expand_all(encoded) == reply, "{line}: encoded");
+        }
         // Inside of an entry, SCAN returns other cursors.
         let is_random = spec.tips.contains(&"nondeterministic_output") && spec.name != "OBJECT";
         if !is_random && !["REVISIONS", "SCAN"].contains(&spec.name) {
@@ -139,6 +159,17 @@ impl TestKeyspace {
         })
         .expect("exported");
         stream
+    }
+}
+
+/// Expands the encoded lists in `reply`, at any depth.
+fn expand_all(reply: Reply) -> Reply {
+    match quorate_api::encoded::expand(reply) {
+        Reply::Array(items) => Reply::Array(items.into_iter().map(expand_all).collect()),
+        Reply::Map(pairs) => {
+            Reply::Map(pairs.into_iter().map(|it| (it.0, expand_all(it.1))).collect())
+        }
+        other => other,
     }
 }
 

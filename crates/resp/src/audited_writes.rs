@@ -17,7 +17,8 @@ use crate::server::PerThreadServer;
 
 /// Opens a connection's session with the node, and wraps the session if writes are audited.
 pub(crate) fn open(server: &PerThreadServer, profile: &Arc<ClientInfo>) -> Box<dyn Session> {
-    let node = server.open_session();
+    let mut node = server.open_session();
+    node.accept_encoded();
     if !server.audit.wants_writes() {
         return node;
     }

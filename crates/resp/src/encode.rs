@@ -1,6 +1,9 @@
 //! Encodes replies as RESP2 or RESP3 into a reusable buffer.
 
-use quorate_api::{Answer, Reply, double};
+use quorate_api::double::DoubleText;
+use quorate_api::encoded::{EncodedList, Shape};
+pub(crate) use quorate_api::encoded::{put_bulk, put_header};
+use quorate_api::{Answer, Reply};
 
 use crate::error;
 
@@ -59,18 +62,17 @@ pub fn put(out: &mut Vec<u8>, protocol: Protocol, reply: &Reply) {
                 put(out, protocol, value);
             }
         }
-        Reply::Double(number) if resp3 => {
-            out.push(b',');
-            out.extend_from_slice(double(*number).as_bytes());
-            out.extend_from_slice(b"\r\n");
-        }
-        Reply::Double(number) => put_bulk(out, double(*number).as_bytes()),
+        Reply::Double(number) if resp3 => put_double(out, DoubleText::new(*number).as_bytes()),
+        Reply::Double(number) => put_bulk(out, DoubleText::new(*number).as_bytes()),
         Reply::Bool(truth) => out.extend_from_slice(match (resp3, truth) {
             (true, true) => b"#t\r\n",
             (true, false) => b"#f\r\n",
             (false, true) => b":1\r\n",
             (false, false) => b":0\r\n",
         }),
+        Reply::Verbatim(..) if let Some(list) = EncodedList::of(reply) => {
+            put_list(out, protocol, list);
+        }
         Reply::Verbatim(format, bytes) if resp3 => {
             put_verbatim_start(out, *format, bytes.len());
             out.extend_from_slice(bytes);
@@ -78,6 +80,32 @@ pub fn put(out: &mut Vec<u8>, protocol: Protocol, reply: &Reply) {
         }
         Reply::Verbatim(_, bytes) => put_bulk(out, bytes),
     }
+}
+
+/// Appends a RESP3 double.
+fn put_double(out: &mut Vec<u8>, text: &[u8]) {
+    out.push(b',');
+    out.extend_from_slice(text);
+    out.extend_from_slice(b"\r\n");
+}
+
+/// Appends a list whose elements are already encoded as RESP2.
+fn put_list(out: &mut Vec<u8>, protocol: Protocol, list: EncodedList<'_>) {
+    match (protocol, list.shape) {
+        (Protocol::Resp2, _) | (_, Shape::Array) => put_header(out, b'*', list.count),
+        (_, Shape::Set) => put_header(out, b'~', list.count),
+        (_, Shape::Map) => put_header(out, b'%', list.count / 2),
+        (_, Shape::Scored) => {
+            put_header(out, b'*', list.count / 2);
+            for (member, score) in list.pairs() {
+                put_header(out, b'*', 2);
+                put_bulk(out, member);
+                put_double(out, score);
+            }
+            return;
+        }
+    }
+    out.extend_from_slice(list.elements);
 }
 
 /// Appends the RESP3 header of a big number, or of a verbatim string of length `bytes`.
@@ -102,49 +130,14 @@ pub(crate) fn put_start(out: &mut Vec<u8>, protocol: Protocol, reply: &Reply) {
     }
 }
 
-/// Appends a bulk string.
-pub(crate) fn put_bulk(out: &mut Vec<u8>, bytes: &[u8]) {
-    put_header(out, b'$', bytes.len());
-    out.extend_from_slice(bytes);
-    out.extend_from_slice(b"\r\n");
-}
-
-/// Appends a type byte, a count and CR LF.
-pub(crate) fn put_header(out: &mut Vec<u8>, kind: u8, count: usize) {
-    out.push(kind);
-    put_digits(out, count as u64);
-    out.extend_from_slice(b"\r\n");
-}
-
 /// Appends an integer reply, such as `:42`.
 pub(crate) fn put_integer(out: &mut Vec<u8>, number: i64) {
+    if let Ok(count) = usize::try_from(number) {
+        return put_header(out, b':', count);
+    }
     out.push(b':');
-    if number < 0 {
-        out.push(b'-');
-    }
-    put_digits(out, number.unsigned_abs());
+    out.extend_from_slice(itoa::Buffer::new().format(number).as_bytes());
     out.extend_from_slice(b"\r\n");
-}
-
-/// Appends `number` in decimal. `std::fmt` would be several times slower.
-#[inline]
-fn put_digits(out: &mut Vec<u8>, number: u64) {
-    if let Ok(small @ 0..10) = u8::try_from(number) {
-        out.push(b'0' + small);
-        return;
-    }
-    let mut digits = [0; 20];
-    let mut rest = number;
-    let mut start = digits.len();
-    for digit in digits.iter_mut().rev() {
-        *digit = b'0' + u8::try_from(rest % 10).unwrap_or_default();
-        rest /= 10;
-        start -= 1;
-        if rest == 0 {
-            break;
-        }
-    }
-    out.extend_from_slice(digits.get(start..).unwrap_or_default());
 }
 
 /// Estimates the encoded size of `reply`, so that an oversized reply is rejected before encoding.
@@ -153,6 +146,10 @@ pub(crate) fn bytes(reply: &Reply) -> usize {
     const HEADER_BYTES: usize = 24;
     HEADER_BYTES
         + match reply {
+            // A pair with a score is up to one byte longer in RESP3.
+            Reply::Verbatim(..) if let Some(list) = EncodedList::of(reply) => {
+                list.elements.len() + list.count / 2
+            }
             Reply::Bulk(bytes) | Reply::Verbatim(_, bytes) => bytes.len(),
             Reply::Array(items) | Reply::Set(items) => items.iter().map(bytes).sum(),
             Reply::Map(pairs) => pairs.iter().map(|(key, value)| bytes(key) + bytes(value)).sum(),
@@ -170,6 +167,8 @@ pub(crate) fn bytes(reply: &Reply) -> usize {
 #[cfg(test)]
 mod tests {
     use bytes::Bytes;
+    use quorate_api::encoded::{self, ListEncoder};
+    use quorate_api::{CommandId, command};
 
     use super::*;
 
@@ -226,13 +225,25 @@ mod tests {
         r"-WRONGTYPE Operation against a key holding the wrong kind of value\r\n";
 
     #[test]
-    fn digits_of_any_length_are_right() {
-        for power in 0..20 {
-            for number in [10_u64.pow(power) - 1, 10_u64.pow(power), u64::MAX] {
-                let mut out = Vec::new();
-                put_digits(&mut out, number);
-                assert_eq!(String::from_utf8(out).unwrap(), number.to_string());
+    fn an_encoded_list_is_sent_like_the_reply_that_it_stands_for() {
+        for (shape, pairs) in [Shape::Array, Shape::Set, Shape::Map, Shape::Scored]
+            .into_iter()
+            .flat_map(|shape| [(shape, 0), (shape, 150)])
+        {
+            let mut encoder = ListEncoder::default();
+            for n in 0..pairs {
+                encoder.bulk(&b"\r\n".repeat(n));
+                match shape {
+                    Shape::Array => encoder.named(b"id", 2, [&b""[..], b"v"].into_iter()),
+                    Shape::Set | Shape::Map => encoder.bulk(b"7"),
+                    Shape::Scored => encoder.score(1.0 / n as f64),
+                }
             }
+            let list = encoder.finish(shape);
+            let expanded = encoded::expand(list.clone());
+            let id = if shape == Shape::Scored { CommandId::Zrange } else { CommandId::Hgetall };
+            let reshaped = command::spec(id).resp3(expanded.clone());
+            assert_eq!(both(&list), [both(&expanded)[0].clone(), both(&reshaped)[1].clone()]);
         }
     }
 }

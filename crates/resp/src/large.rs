@@ -4,6 +4,7 @@
 use std::vec::IntoIter;
 
 use bytes::{Buf as _, Bytes};
+use quorate_api::encoded::EncodedList;
 use quorate_api::{ErrorCode, Reply};
 
 use crate::encode::{self, Protocol};
@@ -131,6 +132,8 @@ impl ChunkedEncoder {
             Reply::Map(pairs) => {
                 self.levels.push((RemainingElements::Pairs(pairs.into_iter(), None), 0));
             }
+            // An encoded list is short enough to be copied at once.
+            list if EncodedList::of(&list).is_some() => encode::put(out, self.protocol, &list),
             Reply::Verbatim(format, bytes) if self.protocol == Protocol::Resp3 => {
                 encode::put_verbatim_start(out, format, bytes.len());
                 self.string = Some((bytes, Vec::extend_from_slice));
@@ -157,6 +160,8 @@ impl ChunkedEncoder {
 
 #[cfg(test)]
 mod tests {
+    use quorate_api::encoded::{ListEncoder, Shape};
+
     use super::*;
 
     #[test]
@@ -174,7 +179,10 @@ mod tests {
             Reply::err(text()),
             Reply::error(ErrorCode::Own, text()),
         ]);
-        let reply = Reply::Array(vec![map, set, long(), Reply::Map(Vec::new()), lines, Reply::Ok]);
+        let mut encoder = ListEncoder::default();
+        encoder.bulk(b"member");
+        let (empty, encoded) = (Reply::Map(Vec::new()), encoder.finish(Shape::Set));
+        let reply = Reply::Array(vec![map, set, long(), empty, lines, encoded, Reply::Ok]);
         for protocol in [Protocol::Resp2, Protocol::Resp3] {
             let mut expected = Vec::new();
             encode::put(&mut expected, protocol, &reply);

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use super::StoredUser;
 use super::selector::Access;
-use crate::{CommandId, Message, Reply, glob};
+use crate::{CommandId, Message, Reply, encoded, glob};
 
 const KEYSPACE_CHANNELS: &[u8] = b"__keyspace@";
 const KEYEVENT_CHANNELS: &[u8] = b"__keyevent@";
@@ -57,8 +57,12 @@ impl ReadableKeys {
     }
 
     /// Removes the names of other keys from the `reply` of the command `id`.
-    pub fn filter(&self, id: CommandId, mut reply: Reply) -> Reply {
+    pub fn filter(&self, id: CommandId, reply: Reply) -> Reply {
+        let mut reply = encoded::expand(reply);
         let Reply::Array(items) = &mut reply else { return reply };
+        if let (CommandId::Scan, [_, keys]) = (id, items.as_mut_slice()) {
+            *keys = encoded::expand(std::mem::replace(keys, Reply::Nil));
+        }
         let retain = |names: &mut Vec<Reply>, is_shown: &dyn Fn(&[u8]) -> bool| {
             names.retain(|name| matches!(name, Reply::Bulk(name) if is_shown(name)));
         };

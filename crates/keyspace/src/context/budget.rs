@@ -22,6 +22,7 @@ use quorate_engine::{DeferReason, EngineError, FoundValue, Reader};
 use quorate_search::Interrupt;
 
 use crate::layout::copies::{CopyArena, ELEMENT_BYTES};
+use crate::layout::list_reply::ListForm;
 use crate::store::meter::{Meter, records_in, records_to_skip};
 
 /// The number of records that every read may visit, even if earlier reads have used up the budget.
@@ -59,6 +60,7 @@ pub struct Budget {
     counts_all: bool,
     cancelled: Option<Arc<AtomicBool>>,
     interrupt: Option<Interrupt>,
+    list_form: Cell<ListForm>,
 }
 
 impl Budget {
@@ -70,6 +72,7 @@ impl Budget {
             counts_all: true,
             cancelled: None,
             interrupt: None,
+            list_form: Cell::new(ListForm::Ordinary),
         }
     }
 
@@ -135,6 +138,19 @@ impl Budget {
     #[must_use]
     pub fn interrupted_by(self, is_due: impl Fn() -> bool + Send + Sync + 'static) -> Self {
         Self { interrupt: Some(Interrupt::new(is_due)), ..self }
+    }
+
+    /// Runs `read`, whose reads between entries return their lists in `form`. The reads of one
+    /// budget come from different sessions, so each of them sets its own form.
+    pub fn with_form<T>(&self, form: ListForm, read: impl FnOnce() -> T) -> T {
+        let before = self.list_form.replace(form);
+        let result = read();
+        self.list_form.set(before);
+        result
+    }
+
+    pub(crate) fn list_form(&self) -> ListForm {
+        self.list_form.get()
     }
 
     /// Returns whether reads fail with [`DeferReason::Cancelled`].

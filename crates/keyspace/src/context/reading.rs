@@ -4,6 +4,7 @@
 use std::cell::Cell;
 use std::ops::{ControlFlow, Range};
 
+use quorate_api::encoded::Shape;
 use quorate_api::glob::Pattern;
 use quorate_api::{Args, Kind, Reply};
 use quorate_engine::{EngineError, Reader};
@@ -15,6 +16,7 @@ use crate::context::expiry::Now;
 use crate::context::stop::{EarlyExit, Outcome, settle};
 use crate::layout::copies::CopyArena;
 use crate::layout::database::{Database, Databases};
+use crate::layout::list_reply::{ListForm, ListReply};
 use crate::layout::record::Record;
 use crate::layout::{space, system_space};
 use crate::store::hint;
@@ -28,6 +30,8 @@ pub(crate) struct ReadContext<'a> {
     pub(crate) budgeted: &'a BudgetedReader<'a>,
     /// Copies of small values for the reply.
     pub(crate) copies: &'a CopyArena,
+    /// How the reply may contain many elements.
+    pub(crate) list_form: ListForm,
     /// The logical databases.
     pub(crate) databases: &'a Databases,
     /// The database the command runs in.
@@ -74,6 +78,11 @@ impl<'a> ReadContext<'a> {
             *target = word.to_le_bytes();
         }
         xxh3_64(&bytes)
+    }
+
+    /// Starts a reply with many elements.
+    pub(crate) fn list_reply(&self, shape: Shape) -> ListReply<'a> {
+        ListReply::new(self.copies, self.list_form, shape)
     }
 
     /// True when `name` matches `pattern`. The work counts towards the read's budget.

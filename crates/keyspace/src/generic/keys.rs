@@ -3,6 +3,7 @@
 
 use std::ops::ControlFlow;
 
+use quorate_api::encoded::Shape;
 use quorate_api::{Args, Reply};
 use quorate_engine::EngineError;
 
@@ -53,7 +54,7 @@ pub(crate) fn keys(on: &ReadContext<'_>, args: Args<'_>) -> Outcome {
     let pattern = args.at(1);
     let prefix = space::meta(on.row().physical, glob::literal_prefix(pattern));
     let (all, pattern) = (pattern == b"*", glob::Pattern::new(pattern));
-    let (mut found, mut failed) = (Vec::new(), None);
+    let (mut found, mut failed) = (on.list_reply(Shape::Array), None);
     on.reader.visit(prefix.as_slice(), &prefix.end(), &mut |meta, value| {
         let mut take = || {
             let key = space::user_key_of_meta(meta)?;
@@ -62,7 +63,7 @@ pub(crate) fn keys(on: &ReadContext<'_>, args: Args<'_>) -> Outcome {
                 && on.visible(&Record::decode(value.lend())?)
             {
                 on.budgeted.keep(key.len())?;
-                found.push(on.copies.uncounted_reply(key));
+                found.push_uncounted(key);
             }
             Ok::<_, EngineError>(())
         };
@@ -74,7 +75,7 @@ pub(crate) fn keys(on: &ReadContext<'_>, args: Args<'_>) -> Outcome {
             }
         }
     })?;
-    failed.map_or(Ok(Reply::Array(found)), |error| Err(error.into()))
+    failed.map_or(Ok(found.finish()), |error| Err(error.into()))
 }
 
 /// KV.CONTENT key: the whole value, for DUMP. That is nil, a string, or a collection's elements as

@@ -14,6 +14,7 @@
 
 use std::ops::ControlFlow;
 
+use quorate_api::encoded::Shape;
 use quorate_api::{Args, Reply};
 use quorate_engine::EngineError;
 
@@ -77,57 +78,59 @@ pub(crate) fn scan(on: &ReadContext<'_>, args: Args<'_>) -> Outcome {
     let cursor = cursor(args.at(1)).ok_or_else(|| Reply::err("invalid cursor"))?;
     let options = Options::parse(on, args.iter_from(2), None)?;
     let format = system_space::node_key(system_space::CLUSTER_FORMAT);
-    let (keys, next) = if on.reader.get(format.as_slice())?.is_some() {
-        let (keys, next) = page(on, position_of(cursor), options.count, LEFT_OUT_BITS)?;
-        (keys, short_cursor(next))
+    let mut found = on.list_reply(Shape::Array);
+    let take = |key: &[u8]| {
+        if options.admits(on, key)? {
+            found.push_uncounted(key);
+        }
+        Ok(())
+    };
+    let next = if on.reader.get(format.as_slice())?.is_some() {
+        short_cursor(page(on, position_of(cursor), options.count, LEFT_OUT_BITS, take)?)
     } else if on.is_replicated {
         // The reply to a request with an idempotency key is stored in the state. So all replicas
         // must give the same reply, including those of version 0.1.0, whose cursors are whole
         // positions.
-        page(on, cursor, options.count, 0)?
+        page(on, cursor, options.count, 0, take)?
     } else {
-        page(on, undo_double(cursor), options.count, FINE_BITS)?
+        page(on, undo_double(cursor), options.count, FINE_BITS, take)?
     };
-    let mut found = Vec::new();
-    for key in keys {
-        if options.admits(on, &key)? {
-            found.push(Reply::Bulk(key.into()));
-        }
-    }
-    let next = Reply::Bulk(next.to_string().into());
-    Ok(Reply::Array(vec![next, Reply::Array(found)]))
+    Ok(Reply::Array(vec![Reply::Bulk(next.to_string().into()), found.finish()]))
 }
 
-/// At least `count` keys from position `from` on, and the next cursor, whose lowest `fine_bits` are
-/// zero. The cursor is 0 after the last key. Among many foreign keys, a page may be short or empty.
+/// Passes at least `count` keys from position `from` on to `take`, and returns the next cursor,
+/// whose lowest `fine_bits` are zero. The cursor is 0 after the last key. Among many foreign keys,
+/// a page may be short or empty.
 pub(super) fn page(
     on: &ReadContext<'_>,
     from: u64,
     count: usize,
     fine_bits: u32,
-) -> Result<(Vec<Vec<u8>>, u64), EngineError> {
+    mut take: impl FnMut(&[u8]) -> Result<(), EngineError>,
+) -> Result<u64, EngineError> {
     // Without this check, the engine might have to skip many deleted records.
     if on.row().keys == 0 {
-        return Ok((Vec::new(), 0));
+        return Ok(0);
     }
-    let (mut keys, mut last, mut next) = (Vec::new(), from, 0);
+    let (mut taken, mut last, mut next) = (0, from, 0);
     let mut skips_left = count.max(FOREIGN_KEYS_MAX);
     on.visit_slots_unfiltered(from..u64::MAX, |bytes, position, key| {
         let is_own = on.owns(key);
         if is_own {
             on.budgeted.keep(bytes)?;
         }
-        if (keys.len() >= count || skips_left == 0) && position >> fine_bits != last >> fine_bits {
+        if (taken >= count || skips_left == 0) && position >> fine_bits != last >> fine_bits {
             next = ((last >> fine_bits) + 1) << fine_bits;
             return Ok(ControlFlow::Break(()));
         }
         last = position;
         if is_own {
-            keys.push(key.to_vec());
+            taken += 1;
+            take(key)?;
         } else {
             skips_left = skips_left.saturating_sub(1);
         }
         Ok(ControlFlow::Continue(()))
     })?;
-    Ok((keys, next))
+    Ok(next)
 }

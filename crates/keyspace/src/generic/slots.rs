@@ -53,7 +53,11 @@ fn visit(
 ) -> Result<(), EarlyExit> {
     let mut from = u64::from(wanted) << HASH_BITS;
     loop {
-        let (keys, next) = page(on, from, PAGE_KEYS, 0)?;
+        let mut keys = Vec::new();
+        let next = page(on, from, PAGE_KEYS, 0, |key| {
+            keys.push(key.to_vec());
+            Ok(())
+        })?;
         for key in keys {
             if slot(&key) != wanted {
                 return Ok(());

@@ -77,6 +77,7 @@ impl ReadSource<'_> {
             reader: &reader,
             budgeted: &reader,
             copies: self.copies,
+            list_form: self.budget.list_form(),
             databases: self.databases,
             db,
             timestamp_ms: self.timestamp_ms,

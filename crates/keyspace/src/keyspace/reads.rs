@@ -11,6 +11,7 @@ use crate::commands;
 use crate::context::budget::{Budget, BudgetedReader};
 use crate::context::reading::{ReadContext, ReadStats};
 use crate::keyspace::frozen::{FrozenView, ReadSource};
+use crate::layout::list_reply::ListForm;
 use crate::layout::revision::{EntryContext, revision, revision_after};
 use crate::store::usage::AccessTable;
 
@@ -52,7 +53,9 @@ impl Keyspace {
     pub fn is_quick(&self, db: u8, spec: &'static Spec, args: Args<'_>) -> bool {
         // Enough for a page of a list, or the fields of an object.
         const RECORDS_MAX: usize = 256;
-        let read = self.read_quietly(&Budget::of_one(RECORDS_MAX), db, spec, args);
+        let budget = Budget::of_one(RECORDS_MAX);
+        let read =
+            budget.with_form(ListForm::Encoded, || self.read_quietly(&budget, db, spec, args));
         !matches!(read, Err(EngineError::Deferred(_)))
     }
 
@@ -166,6 +169,7 @@ impl Keyspace {
         let reading = ReadContext {
             reader: &reader,
             budgeted: &reader,
+            list_form: ListForm::Ordinary,
             copies: &self.copies,
             databases: self.store.system.databases.get(),
             db,

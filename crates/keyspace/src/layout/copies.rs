@@ -8,6 +8,7 @@ use std::cell::{Cell, RefCell};
 
 use bytes::{Bytes, BytesMut};
 use quorate_api::Reply;
+use quorate_api::encoded::ListEncoder;
 use quorate_engine::FoundValue;
 
 /// Longer values are shared instead of copied.
@@ -22,6 +23,8 @@ pub(crate) struct CopyArena {
     /// The chunk that is being filled.
     chunk: RefCell<BytesMut>,
     element_bytes: Cell<usize>,
+    /// An empty encoder, whose memory the next encoded reply reuses.
+    pub(super) encoder: RefCell<ListEncoder>,
 }
 
 impl CopyArena {
@@ -48,12 +51,14 @@ impl CopyArena {
     }
 
     /// Counts an element of a reply that has `len` bytes.
+    #[inline]
     pub(crate) fn count_element(&self, len: usize) {
         self.element_bytes.update(|bytes| bytes.wrapping_add(ELEMENT_BYTES + len));
     }
 
     /// Returns the memory counted for all reply elements so far. The counter wraps around, so only
     /// differences are meaningful.
+    #[inline]
     pub(crate) fn element_bytes(&self) -> usize {
         self.element_bytes.get()
     }

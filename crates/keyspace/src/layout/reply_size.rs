@@ -1,6 +1,7 @@
 //! Computes the memory size of a reply, and limits the total size of a transaction's replies.
 
 use quorate_api::Reply;
+use quorate_api::encoded::EncodedList;
 use quorate_api::limits::OUTPUT_BYTES_MAX;
 use quorate_api::reply::ReplyCause;
 
@@ -11,7 +12,7 @@ pub fn bytes_of(reply: &Reply) -> usize {
         Reply::Bulk(bytes) => bytes.len(),
         Reply::Array(items) | Reply::Set(items) => items.iter().map(of_one).sum(),
         Reply::Map(pairs) => pairs.iter().map(|(key, value)| of_one(key) + of_one(value)).sum(),
-        _ => 0,
+        _ => EncodedList::of(reply).map_or(0, |list| list.elements.len()),
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use quorate_api::{CommandId, Kind, OwnedArgs, Reply};
+use quorate_api::{CommandId, Kind, OwnedArgs, Reply, encoded};
 use quorate_json::{self as json, Number, Path, PrintOptions};
 use quorate_search::{Content, Row, Search};
 
@@ -85,7 +85,9 @@ impl<'a> Projection<'a> {
         if *self.content == Content::All && record.kind() == Kind::Hash {
             let args = OwnedArgs::new([b"HGETALL".as_slice(), &row.key]);
             let all = hash::read(self.on, CommandId::Hgetall, args.as_args()).transpose()?;
-            let Some(Reply::Map(mut all)) = all else { unreachable!("HGETALL returns a map") };
+            let Some(Reply::Map(mut all)) = all.map(encoded::expand) else {
+                unreachable!("HGETALL returns a map")
+            };
             all.retain(|(name, _)| pairs.iter().all(|(leading, _)| leading != name));
             pairs.append(&mut all);
         }

@@ -89,7 +89,7 @@ impl Candidates {
         };
         match (&set.form, previous) {
             (Form::Spread(spread), Some(name)) => {
-                spread.visit_after(set.reader(), name, &mut add)?
+                spread.visit_after(set.reader(), name, &mut add)?;
             }
             _ => set.visit(&mut add)?,
         }

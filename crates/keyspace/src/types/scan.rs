@@ -1,5 +1,6 @@
 //! Implements HSCAN, SSCAN and ZSCAN, and parses the cursors and options that they share with SCAN.
 
+use quorate_api::encoded::Shape;
 use quorate_api::{Args, Kind, Reply};
 use quorate_engine::{EngineError, FoundValue};
 
@@ -7,6 +8,7 @@ use crate::context::number;
 use crate::context::reading::ReadContext;
 use crate::context::stop::{EarlyExit, Outcome};
 use crate::glob;
+use crate::layout::list_reply::ListReply;
 use crate::types::dictionary::Dictionary;
 
 /// How many index entries a call reads by default (as Redis).
@@ -110,29 +112,35 @@ pub(crate) fn cursor(text: &[u8]) -> Option<u64> {
     Some(if negative { number.wrapping_neg() } else { number })
 }
 
-/// Adds an element's name to a reply, and its value if that is wanted.
-type ReplyAppender<'a> = &'a mut dyn FnMut(&[u8], Option<&FoundValue<'_>>, &mut Vec<Reply>);
-
-/// HSCAN, SSCAN, ZSCAN key cursor [MATCH pattern] [COUNT count] [NOVALUES | NOSCORES].
+/// HSCAN, SSCAN, ZSCAN key cursor [MATCH pattern] [COUNT count] [NOVALUES | NOSCORES]. `take` adds
+/// an element's name to the reply, and its value if that is wanted.
 pub(crate) fn elements(
     on: &ReadContext<'_>,
     args: Args<'_>,
     kind: Kind,
-    take: ReplyAppender<'_>,
+    take: impl Fn(&[u8], Option<&FoundValue<'_>>, &mut ListReply<'_>) -> Result<(), EngineError>,
 ) -> Outcome {
     let cursor = cursor(args.at(2)).ok_or_else(|| Reply::err("invalid cursor"))?;
     let options = Options::parse(on, args.iter_from(3), Some(kind))?;
-    let (mut found, mut next) = (Vec::new(), 0);
+    let (mut found, mut next) = (on.list_reply(Shape::Array), 0);
     if let Some(record) = on.find_kind(args.at(1), kind)? {
-        let all = Dictionary::of(on.reader, &record)?;
-        let mut matched = Ok(());
-        next =
-            all.page(cursor, options.count, &mut |name, value| match options.matches(on, name) {
-                Ok(true) => take(name, (!options.only_names).then_some(value), &mut found),
-                Ok(false) => {}
-                Err(error) => matched = Err(error),
-            })?;
-        matched?;
+        let mut add = |name: &[u8], value: &FoundValue<'_>| {
+            if !options.matches(on, name)? {
+                return Ok(());
+            }
+            take(name, (!options.only_names).then_some(value), &mut found)
+        };
+        let mut added = Ok(());
+        next = Dictionary::of(on.reader, &record)?.page(
+            cursor,
+            options.count,
+            &mut |name, value| {
+                if let Err(error) = add(name, value) {
+                    added = Err(error);
+                }
+            },
+        )?;
+        added?;
     }
-    Ok(Reply::Array(vec![Reply::Bulk(next.to_string().into()), Reply::Array(found)]))
+    Ok(Reply::Array(vec![Reply::Bulk(next.to_string().into()), found.finish()]))
 }

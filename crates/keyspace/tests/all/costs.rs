@@ -17,12 +17,12 @@ use self::data::Fixture;
 
 /// How many elements the collections have. Both sorted sets have fences.
 const FEW: u64 = 2_500;
-const MANY: u64 = 5 * FEW;
+const MANY: u64 = 10 * FEW;
 /// The number of additional records that random variation may cost.
 const CHANCE_RECORDS: u64 = 400;
 /// The number of additional records that a rank's position among the fences of a sorted set may
-/// cost.
-const RANK_RECORDS: u64 = 2 * 2048;
+/// cost. Visiting the members of one stretch would cost up to 2,048.
+const RANK_RECORDS: u64 = 64;
 /// The maximum size of a record in the test data.
 const RECORD_BYTES: u64 = 64;
 

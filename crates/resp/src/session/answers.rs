@@ -262,7 +262,8 @@ impl Session {
         due: CommandKind,
     ) {
         let bytes = match &answer {
-            Ok(Reply::Bulk(bytes) | Reply::Verbatim(_, bytes)) => bytes.len(),
+            Ok(Reply::Bulk(bytes)) => bytes.len(),
+            Ok(text @ Reply::Verbatim(..)) => encode::bytes(text),
             // Only a script can return a status or error line of this length.
             Ok(line @ (Reply::Simple(_) | Reply::Error(_)))
                 if encode::bytes(line) >= PIECE_BYTES =>

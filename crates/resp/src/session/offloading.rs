@@ -83,7 +83,9 @@ impl Session {
     #[inline]
     fn takes_long(&mut self, reply: &Reply) -> bool {
         match reply {
-            Reply::Bulk(bytes) => bytes.len() > FINISHED_BYTES_MAX && self.is_next_made_here(),
+            Reply::Bulk(bytes) | Reply::Verbatim(_, bytes) => {
+                bytes.len() > FINISHED_BYTES_MAX && self.is_next_made_here()
+            }
             Reply::Array(_) | Reply::Set(_) | Reply::Map(_) => {
                 has_many_items(reply)
                     || (self.is_next_made_here() && encode::bytes(reply) > FINISHED_BYTES_MAX)

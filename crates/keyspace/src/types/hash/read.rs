@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 
+use quorate_api::encoded::Shape;
 use quorate_api::{Args, Kind, Reply};
 use quorate_engine::FoundValue;
 
@@ -11,6 +12,7 @@ use super::expiry::ExpiredFields;
 use crate::context::number;
 use crate::context::reading::ReadContext;
 use crate::context::stop::{EarlyExit, Outcome};
+use crate::layout::list_reply::ListReply;
 use crate::layout::record::Record;
 use crate::store::chance::SplitMix;
 use crate::types::dictionary::{self, Dictionary, Element};
@@ -80,62 +82,54 @@ pub(crate) fn hlen(on: &ReadContext<'_>, args: Args<'_>) -> Outcome {
     Ok(Reply::Int(i64::try_from(count).unwrap_or(i64::MAX)))
 }
 
-/// Calls `take` for each field with its value.
+/// Builds a reply of this shape by calling `take` for each field with its value.
 fn each(
     on: &ReadContext<'_>,
     args: Args<'_>,
-    take: &mut dyn FnMut(&[u8], &FoundValue<'_>),
-) -> Result<(), EarlyExit> {
-    let Some(record) = find(on, args)? else { return Ok(()) };
-    let gone = ExpiredFields::of(on, &record).all()?;
-    Dictionary::of(on.reader, &record)?.visit(&mut |field, value| {
-        if !gone.contains(field) {
-            take(field, value);
-        }
-        ControlFlow::Continue(())
-    })?;
-    Ok(())
+    shape: Shape,
+    take: impl Fn(&mut ListReply<'_>, &[u8], &FoundValue<'_>),
+) -> Outcome {
+    let mut list = on.list_reply(shape);
+    if let Some(record) = find(on, args)? {
+        let gone = ExpiredFields::of(on, &record).all()?;
+        Dictionary::of(on.reader, &record)?.visit(&mut |field, value| {
+            if !gone.contains(field) {
+                take(&mut list, field, value);
+            }
+            ControlFlow::Continue(())
+        })?;
+    }
+    Ok(list.finish())
 }
 
 /// HGETALL key.
 pub(crate) fn hgetall(on: &ReadContext<'_>, args: Args<'_>) -> Outcome {
-    let mut pairs = Vec::new();
-    each(on, args, &mut |field, value| {
-        pairs.push((on.copies.reply(field), dictionary::reply(value, on.copies)));
-    })?;
-    Ok(Reply::Map(pairs))
+    each(on, args, Shape::Map, |list, field, value| {
+        list.push(field);
+        list.push_value(value);
+    })
 }
 
 /// HKEYS key.
 pub(crate) fn hkeys(on: &ReadContext<'_>, args: Args<'_>) -> Outcome {
-    let mut fields = Vec::new();
-    each(on, args, &mut |field, _| fields.push(on.copies.reply(field)))?;
-    Ok(Reply::Array(fields))
+    each(on, args, Shape::Array, |list, field, _| list.push(field))
 }
 
 /// HVALS key.
 pub(crate) fn hvals(on: &ReadContext<'_>, args: Args<'_>) -> Outcome {
-    let mut values = Vec::new();
-    each(on, args, &mut |_, value| values.push(dictionary::reply(value, on.copies)))?;
-    Ok(Reply::Array(values))
+    each(on, args, Shape::Array, |list, _, value| list.push_value(value))
 }
 
 /// HSCAN key cursor [MATCH pattern] [COUNT count] [NOVALUES].
 pub(crate) fn hscan(on: &ReadContext<'_>, args: Args<'_>) -> Outcome {
-    let record = on.peek(args.at(1))?;
-    let (gone, mut failed) = (record.map(|record| ExpiredFields::of(on, &record)), None);
-    let reply = scan::elements(on, args, Kind::Hash, &mut |field, value, found| match gone
-        .as_ref()
-        .map_or(Ok(false), |gone| gone.has(field))
-    {
-        Ok(false) => {
-            found.push(on.copies.reply(field));
-            found.extend(value.map(|value| dictionary::reply(value, on.copies)));
+    let gone = on.peek(args.at(1))?.map(|record| ExpiredFields::of(on, &record));
+    scan::elements(on, args, Kind::Hash, |field, value, found| {
+        if !gone.as_ref().map_or(Ok(false), |gone| gone.has(field))? {
+            found.push(field);
+            value.into_iter().for_each(|value| found.push_value(value));
         }
-        Ok(true) => {}
-        Err(error) => failed = Some(error),
-    })?;
-    failed.map_or(Ok(reply), |error| Err(error.into()))
+        Ok(())
+    })
 }
 
 /// Draws `count` distinct fields of `hash` that are not in `gone`. A negative `count` draws that

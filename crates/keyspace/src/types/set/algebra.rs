@@ -3,6 +3,7 @@
 
 use std::ops::ControlFlow;
 
+use quorate_api::encoded::Shape;
 use quorate_api::{Args, CommandId as Id, Kind, Reply};
 use quorate_engine::{EngineError, Reader};
 
@@ -106,7 +107,9 @@ pub(super) fn read(on: &ReadContext<'_>, id: Id, args: Args<'_>) -> Outcome {
     let find = |key| on.find_kind(key, Kind::Set);
     let records: Vec<_> = args.iter_from(1).map(find).collect::<Result<_, _>>()?;
     let members = gather(on.reader, &records, Operation::of(id), on.gather())?;
-    Ok(Reply::Set(members.iter().map(|(member, _)| on.copies.reply(member)).collect()))
+    let mut list = on.list_reply(Shape::Set);
+    members.iter().for_each(|(member, _)| list.push(member));
+    Ok(list.finish())
 }
 
 /// SINTERCARD numkeys key [key ...] [LIMIT limit].

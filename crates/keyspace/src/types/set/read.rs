@@ -2,6 +2,7 @@
 
 use std::ops::ControlFlow;
 
+use quorate_api::encoded::Shape;
 use quorate_api::{Args, Kind, Reply};
 
 use crate::context::number;
@@ -38,14 +39,14 @@ pub(super) fn scard(on: &ReadContext<'_>, args: Args<'_>) -> Outcome {
 
 /// SMEMBERS key.
 pub(super) fn smembers(on: &ReadContext<'_>, args: Args<'_>) -> Outcome {
-    let mut members = Vec::new();
+    let mut members = on.list_reply(Shape::Set);
     if let Some(record) = on.find_kind(args.at(1), Kind::Set)? {
         Dictionary::of(on.reader, &record)?.visit(&mut |member, _| {
-            members.push(on.copies.reply(member));
+            members.push(member);
             ControlFlow::Continue(())
         })?;
     }
-    Ok(Reply::Set(members))
+    Ok(members.finish())
 }
 
 /// SRANDMEMBER key [count].
@@ -75,5 +76,8 @@ pub(super) fn srandmember(on: &ReadContext<'_>, args: Args<'_>) -> Outcome {
 
 /// SSCAN key cursor [MATCH pattern] [COUNT count].
 pub(super) fn sscan(on: &ReadContext<'_>, args: Args<'_>) -> Outcome {
-    scan::elements(on, args, Kind::Set, &mut |member, _, found| found.push(on.copies.reply(member)))
+    scan::elements(on, args, Kind::Set, |member, _, found| {
+        found.push(member);
+        Ok(())
+    })
 }

@@ -3,6 +3,7 @@
 
 use std::ops::ControlFlow;
 
+use quorate_api::encoded::Shape;
 use quorate_api::{Args, CommandId as Id, Kind, Reply};
 use quorate_engine::{EngineError, Reader};
 
@@ -299,13 +300,15 @@ pub(super) fn read(on: &ReadContext<'_>, id: Id, args: Args<'_>) -> Option<Outco
             return Ok(change::length(members.len()));
         }
         members.sort_by_score();
-        let pairs =
-            members.iter().map(|(name, score)| (on.copies.reply(name), Reply::Double(score)));
-        Ok(if options.with_scores {
-            Reply::Map(pairs.collect())
-        } else {
-            Reply::Array(pairs.map(|(name, _)| name).collect())
-        })
+        let mut list =
+            on.list_reply(if options.with_scores { Shape::Scored } else { Shape::Array });
+        for (name, score) in members.iter() {
+            list.push(name);
+            if options.with_scores {
+                list.push_score(score);
+            }
+        }
+        Ok(list.finish())
     };
     Some(answer())
 }

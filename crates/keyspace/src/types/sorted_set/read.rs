@@ -1,7 +1,11 @@
 //! Implements the sorted set read commands ZSCORE, ZMSCORE, ZCARD, ZRANK, ZREVRANK, ZCOUNT,
 //! ZLEXCOUNT, ZRANDMEMBER, ZSCAN, and ZRANGE with its variants.
 
-use quorate_api::{Args, CommandId as Id, Kind, Reply, double};
+use std::ops::ControlFlow;
+
+use quorate_api::double::DoubleText;
+use quorate_api::encoded::Shape;
+use quorate_api::{Args, CommandId as Id, Kind, Reply};
 use quorate_engine::EngineError;
 
 use super::order::{self, Direction};
@@ -93,33 +97,31 @@ pub(super) fn zrange(on: &ReadContext<'_>, id: Id, args: Args<'_>) -> Outcome {
     };
     let request =
         Request::parse(args, ImpliedOptions { at: 2, by, direction, may_have_scores: true })?;
-    let (mut members, mut pairs) = (Vec::new(), Vec::new());
+    let mut list = on.list_reply(if request.with_scores { Shape::Scored } else { Shape::Array });
     if let Some(record) = find(on, args)? {
         let set = Dictionary::of(on.reader, &record)?;
-        request.slice(&set)?.visit(&set, &mut |member, score| {
+        request.slice(&set)?.visit_until(&set, &mut |member, score| {
+            list.push(member);
             if request.with_scores {
                 on.copies.count_element(0);
-                pairs.push((on.copies.reply(member), Reply::Double(score)));
-            } else {
-                members.push(on.copies.reply(member));
+                list.push_score(score);
             }
+            ControlFlow::Continue(())
         })?;
     }
-    Ok(if request.with_scores { Reply::Map(pairs) } else { Reply::Array(members) })
+    Ok(list.finish())
 }
 
 /// ZSCAN key cursor [MATCH pattern] [COUNT count] [NOSCORES].
 pub(super) fn zscan(on: &ReadContext<'_>, args: Args<'_>) -> Outcome {
-    let mut damage = None;
-    let reply = scan::elements(on, args, Kind::Zset, &mut |member, value, found| {
-        found.push(on.copies.reply(member));
-        match value.map(|value| score::decode(value)).transpose() {
+    scan::elements(on, args, Kind::Zset, |member, value, found| {
+        found.push(member);
+        if let Some(value) = value {
             // The score is a bulk string even in RESP3.
-            Ok(score) => found.extend(score.map(|score| Reply::Bulk(double(score).into()))),
-            Err(error) => damage = Some(error),
+            found.push_uncounted(DoubleText::new(score::decode(value)?).as_bytes());
         }
-    })?;
-    damage.map_or(Ok(reply), |error| Err(error.into()))
+        Ok(())
+    })
 }
 
 /// ZRANDMEMBER key [count [WITHSCORES]].

@@ -1,14 +1,19 @@
 //! Converts stream entries to replies. A short field needs many times more memory in a reply than
 //! in storage, so each field is counted against the command's limits while the reply is built.
 
-use bytes::Bytes;
-use quorate_api::{Reply, stream_fields};
-use quorate_engine::EngineError;
+use std::ops::ControlFlow;
 
-use super::id::StreamId;
+use bytes::Bytes;
+use quorate_api::encoded::Shape;
+use quorate_api::{Reply, stream_fields};
+use quorate_engine::{EngineError, FoundValue};
+
+use super::id::{Range, StreamId};
+use super::view::{Order, View};
 use crate::context::applying::WriteContext;
 use crate::context::reading::ReadContext;
 use crate::layout::copies::{CopyArena, ELEMENT_BYTES};
+use crate::layout::list_reply::ListReply;
 use crate::layout::space::damaged;
 
 /// Replying with this many fields and values takes about as long as reading a record. Fewer are not
@@ -38,21 +43,55 @@ impl Entry {
     /// Builds the entry's reply for a read, and charges it to the read's budget.
     pub(super) fn read(&self, on: &ReadContext<'_>) -> Result<Reply, EngineError> {
         let (reply, count) = self.reply(on.copies)?;
-        if count >= ELEMENTS_PER_RECORD {
-            on.budgeted.spend_bytes((count / ELEMENTS_PER_RECORD) as u64, 0)?;
-            on.budgeted.keep(count * ELEMENT_BYTES)?;
-        }
-        Ok(reply)
+        charge_fields(on, count).map(|()| reply)
     }
 }
 
-/// Builds the reply of a read from `entries`.
-pub(super) fn replies(on: &ReadContext<'_>, entries: &[Entry]) -> Result<Reply, EngineError> {
-    let mut replies = Vec::with_capacity(entries.len());
-    for entry in entries {
-        replies.push(entry.read(on)?);
+/// Charges a read for an entry with `count` fields and values.
+fn charge_fields(on: &ReadContext<'_>, count: usize) -> Result<(), EngineError> {
+    if count < ELEMENTS_PER_RECORD {
+        return Ok(());
     }
-    Ok(Reply::Array(replies))
+    on.budgeted.spend_bytes((count / ELEMENTS_PER_RECORD) as u64, 0)?;
+    on.budgeted.keep(count * ELEMENT_BYTES)
+}
+
+/// Builds the reply of a read from up to `count` entries of `stream` in `range`.
+pub(super) fn replies<'a>(
+    on: &ReadContext<'a>,
+    stream: &View<'_>,
+    (range, order): (Range, Order),
+    count: usize,
+) -> Result<ListReply<'a>, EngineError> {
+    let (mut list, mut left, mut added) = (on.list_reply(Shape::Array), count, Ok(()));
+    if count > 0 {
+        stream.visit(range, order, &mut |id, fields| {
+            (left, added) = (left - 1, add(on, &mut list, id, fields));
+            if left > 0 && added.is_ok() {
+                ControlFlow::Continue(())
+            } else {
+                ControlFlow::Break(())
+            }
+        })?;
+    }
+    added.map(|()| list)
+}
+
+fn add(
+    on: &ReadContext<'_>,
+    list: &mut ListReply<'_>,
+    id: StreamId,
+    fields: &FoundValue<'_>,
+) -> Result<(), EngineError> {
+    let Some(encoder) = list.encoder_for(fields.len()) else {
+        list.push_reply(Entry { id, fields: on.copies.keep(fields) }.read(on)?);
+        return Ok(());
+    };
+    let fields: &[u8] = fields;
+    let count = stream_fields::count(fields).ok_or_else(|| damaged("entry of a stream"))?;
+    let items = stream_fields::places(fields).map(|at| fields.get(at).unwrap_or_default());
+    id.with_text(|id| encoder.named(id, count, items));
+    charge_fields(on, count)
 }
 
 /// The fields and values that one write has put into its reply.

@@ -80,16 +80,26 @@ impl StreamId {
         Some(Self { ms: decoder.u64()?, seq: decoder.u64()? })
     }
 
+    /// Calls `take` with the ID as `ms-seq`, without an allocation.
+    #[inline]
+    pub(super) fn with_text<T>(self, take: impl FnOnce(&[u8]) -> T) -> T {
+        let (mut text, mut len) = ([b'-'; 2 * 20 + 1], 0);
+        for number in [self.ms, self.seq].map(Decimal::unsigned) {
+            let digits = number.as_bytes();
+            text.split_at_mut(len).1.split_at_mut(digits.len()).0.copy_from_slice(digits);
+            len += digits.len() + 1;
+        }
+        take(text.split_at(len - 1).0)
+    }
+
     /// As [`StreamId::reply`], without an allocation of its own.
     pub(super) fn reply_in(self, copies: &CopyArena) -> Reply {
-        let [ms, seq] = [self.ms, self.seq].map(Decimal::unsigned);
-        Reply::Bulk(copies.join(&[ms.as_bytes(), b"-", seq.as_bytes()]))
+        Reply::Bulk(self.with_text(|text| copies.copy(text)))
     }
 
     /// Formats the ID as an `ms-seq` reply.
     pub(super) fn reply(self) -> Reply {
-        let [ms, seq] = [self.ms, self.seq].map(Decimal::unsigned);
-        Reply::Bulk([ms.as_bytes(), b"-", seq.as_bytes()].concat().into())
+        self.with_text(Reply::bulk)
     }
 }
 

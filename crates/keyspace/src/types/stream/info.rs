@@ -174,8 +174,8 @@ fn short(on: &ReadContext<'_>, stream: &View<'_>) -> Outcome {
 }
 
 fn full(on: &ReadContext<'_>, stream: &View<'_>, most: usize) -> Outcome {
-    let (copies, counting) = (on.copies, counting(on)?);
-    let entries = replies(on, &stream.entries(Range::ALL, Order::Forwards, most, copies)?)?;
+    let counting = counting(on)?;
+    let entries = replies(on, stream, (Range::ALL, Order::Forwards), most)?.finish();
     let mut told = Vec::new();
     if let Some(groups) = stream.groups() {
         for (name, group) in groups.all()? {

@@ -40,8 +40,7 @@ pub(super) fn xrange(on: &ReadContext<'_>, id: CommandId, args: Args<'_>) -> Out
         return Ok(Reply::NilArray);
     }
     on.budgeted.keep_all();
-    let entries = View::of(on.reader, &record)?.entries(range, order, count, on.copies)?;
-    Ok(replies(on, &entries)?)
+    Ok(replies(on, &View::of(on.reader, &record)?, (range, order), count)?.finish())
 }
 
 /// XREAD [COUNT count] [BLOCK milliseconds] STREAMS key [key ...] id [id ...].
@@ -68,9 +67,9 @@ pub(super) fn xread(on: &ReadContext<'_>, args: Args<'_>) -> Outcome {
         };
         let Some(stream) = stream else { continue };
         let range = Range::behind(behind);
-        let entries = stream.entries(range, Order::Forwards, request.count, on.copies)?;
+        let entries = replies(on, &stream, (range, Order::Forwards), request.count)?;
         if !entries.is_empty() {
-            found.push(Reply::Array(vec![Reply::bulk(key), replies(on, &entries)?]));
+            found.push(Reply::Array(vec![Reply::bulk(key), entries.finish()]));
         }
     }
     Ok(if found.is_empty() { Reply::NilArray } else { Reply::Array(found) })

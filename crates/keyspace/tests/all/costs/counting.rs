@@ -4,13 +4,16 @@ use std::cell::Cell;
 use std::sync::{Arc, Mutex};
 
 use bytes::{Bytes, BytesMut};
-use quorate_engine::engine::Visitor;
+use quorate_engine::engine::{OwnedRecord, Step, Visitor};
 use quorate_engine::{Engine, EngineError, EngineStats, FoundValue, MemoryEngine, Reader, View};
+
+/// The number of records in a full leaf of the memory engine.
+const LEAF_RECORDS: usize = 32;
 
 /// The records and bytes that commands have accessed.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Cost {
-    /// Records that were looked up, visited, put or deleted.
+    /// Records that were looked up, visited, put or deleted, and steps of skips, counts and sums.
     pub(crate) records: u64,
     /// Bytes of values that were written or copied.
     pub(crate) bytes: u64,
@@ -25,15 +28,20 @@ pub(crate) struct CountingEngine {
 }
 
 impl CountingEngine {
-    fn count(&self, bytes: usize) {
+    fn add(&self, bytes: usize) {
         let mut cost = self.cost.lock().unwrap();
         (cost.records, cost.bytes) = (cost.records + 1, cost.bytes + bytes as u64);
+    }
+
+    /// Counts a skip of `before` records, which takes one step for each leaf.
+    fn add_skip(&self, before: usize) {
+        (0..=before / LEAF_RECORDS).for_each(|_| self.add(0));
     }
 }
 
 impl Reader for CountingEngine {
     fn get(&self, key: &[u8]) -> Result<Option<FoundValue<'_>>, EngineError> {
-        self.count(0);
+        self.add(0);
         let found = self.engine.get(key)?;
         self.lent.set(found.as_ref().map_or(0, |value| value.as_ptr().addr()));
         Ok(found)
@@ -41,22 +49,56 @@ impl Reader for CountingEngine {
 
     fn visit(&self, from: &[u8], to: &[u8], visitor: Visitor<'_>) -> Result<(), EngineError> {
         self.engine.visit(from, to, &mut |key, value| {
-            self.count(0);
+            self.add(0);
             visitor(key, value)
         })
     }
 
     fn visit_back(&self, from: &[u8], to: &[u8], visitor: Visitor<'_>) -> Result<(), EngineError> {
         self.engine.visit_back(from, to, &mut |key, value| {
-            self.count(0);
+            self.add(0);
             visitor(key, value)
+        })
+    }
+
+    fn nth(
+        &self,
+        from: &[u8],
+        to: &[u8],
+        before: usize,
+    ) -> Result<Option<OwnedRecord>, EngineError> {
+        self.add_skip(before);
+        self.engine.nth(from, to, before)
+    }
+
+    fn nth_back(
+        &self,
+        from: &[u8],
+        to: &[u8],
+        before: usize,
+    ) -> Result<Option<OwnedRecord>, EngineError> {
+        self.add_skip(before);
+        self.engine.nth_back(from, to, before)
+    }
+
+    fn count(&self, from: &[u8], to: &[u8], step: Step<'_>) -> Result<u64, EngineError> {
+        self.engine.count(from, to, &mut || {
+            self.add(0);
+            step()
+        })
+    }
+
+    fn sum(&self, from: &[u8], to: &[u8], step: Step<'_>) -> Result<u64, EngineError> {
+        self.engine.sum(from, to, &mut || {
+            self.add(0);
+            step()
         })
     }
 }
 
 impl Engine for CountingEngine {
     fn put(&mut self, key: &[u8], value: Bytes) -> Result<(), EngineError> {
-        self.count(if value.as_ptr().addr() == self.lent.take() { 0 } else { value.len() });
+        self.add(if value.as_ptr().addr() == self.lent.take() { 0 } else { value.len() });
         self.engine.put(key, value)
     }
 
@@ -68,12 +110,12 @@ impl Engine for CountingEngine {
         let (address, bytes) = place(self);
         self.engine.edit(key, edit)?;
         let (new_address, new_bytes) = place(self);
-        self.count(if new_address == address { new_bytes - bytes } else { new_bytes });
+        self.add(if new_address == address { new_bytes - bytes } else { new_bytes });
         Ok(())
     }
 
     fn delete(&mut self, key: &[u8]) -> Result<(), EngineError> {
-        self.count(0);
+        self.add(0);
         self.engine.delete(key)
     }
 
