@@ -17,5 +17,6 @@ pub(crate) mod search_index;
 pub(crate) mod search_state;
 pub(crate) mod slot;
 pub(crate) mod space;
+pub(crate) mod staged;
 pub(crate) mod system_space;
 pub(crate) mod versioned_state;

@@ -21,4 +21,3 @@ pub(crate) mod set;
 pub(crate) mod sorted_set;
 pub(crate) mod stream;
 pub(crate) mod string;
-pub(crate) mod subtracted;

@@ -179,33 +179,29 @@ const fn place(bug: PlantedBug) -> BugSearch {
         PlantedBug::MembersWithoutJoint => {
             BugSearch { profile: Some("members"), seeds: 300, ..everywhere }
         }
-        PlantedBug::TimeoutIsNotApplied => BugSearch { seeds: 200, ..everywhere },
         PlantedBug::ReadBeforeOwnTermCommit | PlantedBug::ReadPlacedTooLate => {
             BugSearch { seeds: 400, ..everywhere }
         }
-        PlantedBug::ReadWithoutQuorum => BugSearch { seeds: 200, ..everywhere },
+        PlantedBug::ReadWithoutQuorum | PlantedBug::TimeoutIsNotApplied => {
+            BugSearch { seeds: 200, ..everywhere }
+        }
         PlantedBug::VoteNotPersisted => {
             BugSearch { seeds: 400, properties: &["one vote per term"], ..everywhere }
         }
         PlantedBug::TornTailAccepted => {
-            let properties = &["log matching", "state machine safety"];
-            BugSearch::new("power", 600, properties)
+            BugSearch::new("power", 600, &["log matching", "state machine safety"])
         }
         // The log is compacted before a snapshot covers its entries, so after a mere power failure
         // the node reports corruption. Acknowledged data is lost if this happens to a single-node
         // cluster or to all nodes.
         PlantedBug::LogCutTooEarly => BugSearch::new("cut", 150, &["whole"]),
         // An unsynced write is lost only if the power fails on a majority before the sync.
-        PlantedBug::ReplyBeforeFsync => {
-            BugSearch { profile: Some("power"), seeds: 60, ..everywhere }
-        }
+        PlantedBug::ReplyBeforeFsync => BugSearch::new("power", 60, CLIENTS),
         // The leader must hold a draft or run a trial, which registers and counters never cause.
         PlantedBug::DeposedLeaderForwardsFirst => {
             BugSearch { families: None, properties: &["honest", "once", "order"], ..everywhere }
         }
-        PlantedBug::RehearsalSkipsBarrier => {
-            BugSearch { families: Some("scripts"), properties: &[], ..everywhere }
-        }
+        PlantedBug::RehearsalSkipsBarrier => BugSearch { families: Some("scripts"), ..everywhere },
         PlantedBug::GapIgnored => BugSearch { properties: &["delivered"], ..pubsub },
         PlantedBug::DoubtIgnored => BugSearch { profile: Some("doubt"), ..everywhere },
         PlantedBug::TimestampsAhead => {

@@ -1,8 +1,12 @@
 //! Exposes system records to the node, such as the backup history, the raised alarms and the stored
 //! memory limit.
 
+use quorate_api::Args;
+use quorate_engine::EngineError;
+
 use super::Keyspace;
-use crate::system::backups;
+use crate::layout::clock_offset::ClockOffset;
+use crate::system::{backups, staging};
 use crate::versioned::alarms;
 
 /// At or above this memory limit, the system tables reach their fixed limits before they reach
@@ -41,5 +45,20 @@ impl Keyspace {
     /// True while expiry is suspended because an import is in progress.
     pub fn holds_expiry(&self) -> bool {
         self.store.system.databases.get().holds_expiry
+    }
+
+    /// Returns the latest step of the wall clock that a leader has recorded.
+    pub fn clock_offset(&self) -> ClockOffset {
+        self.store.system.databases.get().clock_offset
+    }
+
+    /// Removes and returns the staged request that STAGE.RUN or STAGE.EXEC names in `args`, unless
+    /// it has been dropped. The caller decodes and executes the request, so the command itself
+    /// takes no position in its entry.
+    ///
+    /// # Errors
+    /// The engine failed. [`EngineError::Deferred`] on the event loop.
+    pub fn take_staged(&mut self, args: Args<'_>) -> Result<Option<Vec<u8>>, EngineError> {
+        staging::take(&mut self.store, args)
     }
 }

@@ -1,8 +1,8 @@
 //! Builds the reply of a read that returns many elements.
 //!
 //! If the client's session accepts that, the elements are [encoded](quorate_api::encoded) into one
-//! buffer. A reply that outgrows the buffer becomes an ordinary reply, which shares long values with
-//! the engine and which the front-end sends in chunks.
+//! buffer. A reply that outgrows the buffer becomes an ordinary reply, which shares long values
+//! with the engine and which the front-end sends in chunks.
 
 use quorate_api::Reply;
 use quorate_api::encoded::{self, ListEncoder, Shape};

@@ -36,7 +36,8 @@ impl Store {
         }
     }
 
-    /// True if a change of the string `old` that leaves it with `bytes` must be a [`Store::splice`].
+    /// True if a change of the string `old` that leaves it with `bytes` must be a
+    /// [`Store::splice`].
     pub(crate) fn must_splice(&self, old: &Record<'_>, bytes: usize) -> bool {
         let is_medium = bytes >= MEDIUM_BYTES && bytes == old.payload_len();
         old.is_long_string() || (is_medium && self.system.format >= MEDIUM_FORMAT)

@@ -17,7 +17,7 @@ use crate::layout::housekeeping::Housekeeping;
 use crate::layout::revision::revision_after;
 use crate::layout::search_index::Indexes;
 use crate::layout::space::{KeyBuf, damaged};
-use crate::layout::{system_space, versioned_state};
+use crate::layout::{staged, system_space, versioned_state};
 
 #[derive(Clone)]
 pub(crate) struct SystemRecords {
@@ -84,7 +84,7 @@ impl SystemRecords {
             copied: system_space::CopyProgress::load(engine)?,
             shared_revision: revision_after(engine.applied()),
             garbage: false,
-            staged_bytes: crate::system::staging::bytes_of_requests(engine)?,
+            staged_bytes: staged::bytes_of_requests(engine)?,
         })
     }
 }

@@ -5,7 +5,6 @@ use quorate_api::{Args, Reply};
 use crate::context::applying::WriteContext;
 use crate::context::number;
 use crate::context::stop::Outcome;
-use crate::keyspace::Keyspace;
 use crate::layout::clock_offset::ClockOffset;
 use crate::layout::system_space;
 
@@ -16,11 +15,4 @@ pub(crate) fn set_offset(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
     on.store.put_copy(system_space::clock_offset_key().as_slice(), &offset.encode())?;
     on.store.system.databases.change_unstored().clock_offset = offset;
     Ok(Reply::Ok)
-}
-
-impl Keyspace {
-    /// Returns the latest step of the wall clock that a leader has recorded.
-    pub fn clock_offset(&self) -> ClockOffset {
-        self.store.system.databases.get().clock_offset
-    }
 }

@@ -18,17 +18,17 @@ mod tests;
 use std::ops::ControlFlow;
 
 use quorate_api::{Args, CommandId as Id, Kind, Reply, command};
-use quorate_engine::{EngineError, FoundValue, Reader};
+use quorate_engine::{EngineError, FoundValue};
 
 use crate::context::applying::WriteContext;
 use crate::context::number;
 use crate::context::stop::{EarlyExit, Outcome};
 use crate::generic::databases;
-use crate::keyspace::Keyspace;
 use crate::layout::codec::Decoder;
 use crate::layout::record::{Head, Record};
 use crate::layout::revision::revision;
 use crate::layout::space::{self, damaged};
+use crate::layout::staged::Progress;
 use crate::layout::system_space;
 use crate::store::Store;
 use crate::types::stream;
@@ -51,33 +51,8 @@ const VERSIONS: usize = 7;
 pub(crate) const DESTINATION: usize = 8;
 pub(crate) const SOURCES: usize = 10;
 
-/// The system record of an object that is being written.
-struct Progress {
-    pieces: u64,
-    timestamp_ms: u64,
-    /// The size of a request. Zero for a collection, whose record omits the field.
-    bytes: u64,
-}
-
-impl Progress {
-    fn decode(bytes: &[u8]) -> Result<Self, EngineError> {
-        let mut decoder = Decoder::new(bytes);
-        let numbers = decoder.u64().zip(decoder.u64());
-        let (pieces, timestamp_ms) = numbers.ok_or_else(|| damaged("staged object"))?;
-        Ok(Self { pieces, timestamp_ms, bytes: decoder.u64().unwrap_or(0) })
-    }
-
-    fn load(store: &Store, object: u64) -> Result<Option<Self>, EngineError> {
-        let found = store.engine().get(system_space::staged_key(object).as_slice())?;
-        found.map(|bytes| Self::decode(&bytes)).transpose()
-    }
-
-    fn save(&self, store: &mut Store, object: u64) -> Result<(), EngineError> {
-        let numbers = [self.pieces, self.timestamp_ms].into_iter();
-        let numbers = numbers.chain(Some(self.bytes).filter(|bytes| *bytes > 0));
-        let bytes = Vec::from_iter(numbers.flat_map(u64::to_be_bytes));
-        store.put_copy(system_space::staged_key(object).as_slice(), &bytes)
-    }
+fn save(progress: &Progress, store: &mut Store, object: u64) -> Result<(), EngineError> {
+    store.put_copy(system_space::staged_key(object).as_slice(), &progress.encode())
 }
 
 fn number_at(args: Args<'_>, at: usize) -> Result<u64, EarlyExit> {
@@ -100,7 +75,7 @@ pub(crate) fn database_of(args: Args<'_>) -> Result<u8, EarlyExit> {
 
 /// STAGE.BEGIN: returns the ID of a new object.
 pub(crate) fn begin(on: &mut WriteContext<'_>) -> Outcome {
-    Progress { pieces: 0, timestamp_ms: on.now_ms, bytes: 0 }.save(on.store, on.revision)?;
+    save(&Progress { pieces: 0, timestamp_ms: on.now_ms, bytes: 0 }, on.store, on.revision)?;
     Ok(Reply::Int(on.revision.cast_signed()))
 }
 
@@ -118,15 +93,18 @@ fn add_piece(
     write: impl FnOnce(&mut Store, u64, u64) -> Result<u64, EarlyExit>,
 ) -> Outcome {
     let (object, number) = (number_at(args, OBJECT)?, number_at(args, PIECES)?);
-    let before = match Progress::load(on.store, object)? {
+    let before = match Progress::load(on.store.engine(), object)? {
         Some(progress) if progress.pieces == number => progress.bytes,
         Some(progress) if progress.pieces > number => return Ok(Reply::Ok),
         _ => return Ok(Reply::Nil),
     };
     let added = write(on.store, object, number)?;
     on.store.system.staged_bytes += added;
-    Progress { pieces: number + 1, timestamp_ms: on.now_ms, bytes: before + added }
-        .save(on.store, object)?;
+    save(
+        &Progress { pieces: number + 1, timestamp_ms: on.now_ms, bytes: before + added },
+        on.store,
+        object,
+    )?;
     Ok(Reply::Ok)
 }
 
@@ -150,37 +128,19 @@ pub(crate) fn append(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
     })
 }
 
-/// Returns the total size of the staged requests.
-pub(crate) fn bytes_of_requests(reader: &dyn Reader) -> Result<u64, EngineError> {
-    let (all, mut sizes) = (system_space::staged_prefix(), Vec::new());
-    reader.visit(all.as_slice(), &all.end(), &mut |_, value| {
-        sizes.push(Progress::decode(value).map(|progress| progress.bytes));
-        ControlFlow::Continue(())
-    })?;
-    sizes.into_iter().sum()
-}
-
-impl Keyspace {
-    /// Removes and returns the staged request that STAGE.RUN or STAGE.EXEC names in `args`, unless
-    /// it has been dropped. The caller decodes and executes the request, so the command itself takes
-    /// no position in its entry.
-    ///
-    /// # Errors
-    /// The engine failed. [`EngineError::Deferred`] on the event loop.
-    pub fn take_staged(&mut self, args: Args<'_>) -> Result<Option<Vec<u8>>, EngineError> {
-        self.store.meter().require_unlimited()?;
-        let Some(object) = number::parse_u64(args.at(OBJECT)) else { return Ok(None) };
-        let progress = Progress::load(&self.store, object)?;
-        let Some(progress) = progress.filter(|it| it.bytes > 0) else { return Ok(None) };
-        let mut bytes = Vec::with_capacity(usize::try_from(progress.bytes).unwrap_or(0));
-        for number in 0..progress.pieces {
-            let piece =
-                self.store.engine().get(space::sub(object, &number.to_be_bytes()).as_slice())?;
-            bytes.extend_from_slice(&piece.ok_or_else(|| damaged("staged request"))?);
-        }
-        give_up(&mut self.store, object)?;
-        Ok(Some(bytes))
+/// Implements [`crate::Keyspace::take_staged`].
+pub(crate) fn take(store: &mut Store, args: Args<'_>) -> Result<Option<Vec<u8>>, EngineError> {
+    store.meter().require_unlimited()?;
+    let Some(object) = number::parse_u64(args.at(OBJECT)) else { return Ok(None) };
+    let progress = Progress::load(store.engine(), object)?;
+    let Some(progress) = progress.filter(|it| it.bytes > 0) else { return Ok(None) };
+    let mut bytes = Vec::with_capacity(usize::try_from(progress.bytes).unwrap_or(0));
+    for number in 0..progress.pieces {
+        let piece = store.engine().get(space::sub(object, &number.to_be_bytes()).as_slice())?;
+        bytes.extend_from_slice(&piece.ok_or_else(|| damaged("staged request"))?);
     }
+    give_up(store, object)?;
+    Ok(Some(bytes))
 }
 
 /// STAGE.PUBLISH object pieces command db replace record versions destination numkeys source
@@ -192,7 +152,8 @@ pub(crate) fn publish(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
     let record = Some(args.at(RECORD)).filter(|bytes| !bytes.is_empty());
     let record = record.map(|bytes| Record::decode(FoundValue::Small(bytes))).transpose();
     let record = record.map_err(|_| Reply::syntax())?;
-    let is_complete = Progress::load(on.store, object)?.is_some_and(|it| it.pieces == pieces);
+    let is_complete =
+        Progress::load(on.store.engine(), object)?.is_some_and(|it| it.pieces == pieces);
     let found = versions(on.store, on.db, on.now_ms, args.iter_from(SOURCES))?;
     if !is_complete || found.as_deref() != Some(args.at(VERSIONS)) {
         return Ok(Reply::Nil);
@@ -224,7 +185,7 @@ pub(crate) fn drop_object(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome 
 }
 
 fn give_up(store: &mut Store, object: u64) -> Result<(), EngineError> {
-    let Some(Progress { pieces, bytes, .. }) = Progress::load(store, object)? else {
+    let Some(Progress { pieces, bytes, .. }) = Progress::load(store.engine(), object)? else {
         return Ok(());
     };
     store.delete(system_space::staged_key(object).as_slice())?;

@@ -4,6 +4,8 @@
 //! batch corresponds to one range of each other set. If that range is short, it is read once and
 //! merged with the batch. Otherwise each candidate is looked up.
 
+pub(super) mod subtracted;
+
 use std::ops::{ControlFlow, Range};
 
 use quorate_engine::{EngineError, FoundValue};

@@ -148,7 +148,8 @@ impl TimestampClock {
         (self.offset, self.estimate_us) = (offset, offset.wall_ms.saturating_mul(1000));
     }
 
-    /// The milliseconds by which the wall clock is ahead of the timestamps. Negative if it is behind.
+    /// The milliseconds by which the wall clock is ahead of the timestamps. Negative if it is
+    /// behind.
     pub(crate) fn wall_ahead_ms(&self, clock: &dyn Clock) -> i64 {
         let wall_ms = clock.wall_ms();
         let now_us = self.at(clock.boottime(), wall_ms).unwrap_or(self.estimate_us);
@@ -285,9 +286,9 @@ mod tests {
 
     const START_MS: u64 = 1_000 * HOUR_MS;
 
-    /// Simulates a leader for `minutes`. Its wall clock is stepped by `step_ms` at the start, and is
-    /// read every second. Returns how far the wall clock is then ahead of the timestamps, and the
-    /// number of offsets that the leader has proposed.
+    /// Simulates a leader for `minutes`. Its wall clock is stepped by `step_ms` at the start, and
+    /// is read every second. Returns how far the wall clock is then ahead of the timestamps, and
+    /// the number of offsets that the leader has proposed.
     fn after(minutes: u64, step_ms: i64, agreement: PeerClockAgreement) -> (i64, u32) {
         let (manual_clock, mut timestamps) = (ManualClock::default(), TimestampClock::default());
         set(&manual_clock, 0, START_MS);

@@ -83,7 +83,8 @@ impl Replica {
         }
     }
 
-    /// Executes the rehearsals in `batch`, whose read index is applied. `now_ms` is the leader's time.
+    /// Executes the rehearsals in `batch`, whose read index is applied. `now_ms` is the leader's
+    /// time.
     pub(super) fn rehearse(&mut self, batch: ReadBatch, now_ms: u64) -> Result<(), FatalError> {
         let ReadBatch { parts: bytes, reply_handles, since, mut tickets, .. } = batch;
         let (bytes, now) = (Bytes::from(bytes), self.now());

@@ -15,10 +15,10 @@ use crate::context::stop::wrong_type;
 use crate::context::stop::{EarlyExit, Outcome};
 use crate::layout::record::Record;
 use crate::types::candidates::Candidates;
+use crate::types::candidates::subtracted::ExcludedSets;
 use crate::types::dictionary::Dictionary;
 use crate::types::editing::Editor;
 use crate::types::gathered::MemberBuffer;
-use crate::types::subtracted::ExcludedSets;
 
 /// How sets are combined.
 #[derive(Clone, Copy)]

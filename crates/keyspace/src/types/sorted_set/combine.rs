@@ -15,9 +15,9 @@ use crate::context::stop::wrong_type;
 use crate::context::stop::{EarlyExit, Outcome};
 use crate::layout::record::Record;
 use crate::types::candidates::Candidates;
+use crate::types::candidates::subtracted::ExcludedSets;
 use crate::types::dictionary::{Dictionary, Form};
 use crate::types::gathered::MemberBuffer;
-use crate::types::subtracted::ExcludedSets;
 
 /// From this cluster format on, AGGREGATE supports COUNT.
 const COUNT_FORMAT: u64 = 3;

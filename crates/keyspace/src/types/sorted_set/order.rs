@@ -12,8 +12,8 @@
 //!
 //! Fences divide the index into ranges called *stretches*, and each fence stores the number of
 //! members in its stretch. Computing a rank therefore only requires summing fences and counting
-//! within one stretch, instead of scanning all members. The first stretch begins at the empty place.
-//! A set with up to [`STRETCH_MAX`] members has a single stretch and no fence.
+//! within one stretch, instead of scanning all members. The first stretch begins at the empty
+//! place. A set with up to [`STRETCH_MAX`] members has a single stretch and no fence.
 //!
 //! When a level has many fences, each fence of the next level counts several stretches together,
 //! like an inner node of a B-tree. Every such fence is at the same place as a fence of the level

@@ -9,8 +9,8 @@
 //! ```
 //!
 //! The number of pieces is constant, because the trial must know the index of the last entry. That
-//! entry takes the place of the request. Until it is proposed, the request has no effect, and may be
-//! requeued like any other.
+//! entry takes the place of the request. Until it is proposed, the request has no effect, and may
+//! be requeued like any other.
 
 use bytes::Bytes;
 use quorate_api::limits::SCRIPT_EFFECTS_BYTES_MAX;

@@ -101,7 +101,7 @@ pub(crate) struct TrialContext<'a> {
 pub(crate) struct BuiltEntry {
     pub(crate) entry: Vec<u8>,
     /// After a large trial: the entries that must directly precede this one.
-    pub(crate) pieces: Option<Pieces>,
+    pub(crate) pieces: Option<Box<Pieces>>,
     /// The Pub/Sub messages to publish when the entry is applied.
     pub(crate) messages: Vec<Message>,
     /// If the entry was cut short: how many requests it has. The others go into later entries.
@@ -238,7 +238,7 @@ struct TrialState<'a, 's, 'c, 't> {
     out: Vec<u8>,
     retry_selector: Option<RetrySelector<'c>>,
     served: ServedClients,
-    pieces: Option<Pieces>,
+    pieces: Option<Box<Pieces>>,
     /// Reused memory for an encoded reply.
     reply: Vec<u8>,
     /// How many requests of the input the entry has so far.
@@ -361,7 +361,7 @@ impl<'a, 's, 'c, 't> TrialState<'a, 's, 'c, 't> {
             self.put_refusal((parts, part), refusal);
             // Job queues swallow this error, and run the same script again for ever.
             if let (true, Reply::Error(error)) = (self.inputs.is_large, refusal) {
-                tracing::warn!(error = %error.spelled(), "a script or transaction exceeds its limits");
+                tracing::warn!(error = %error.spelled(), "a large request was refused");
             }
             self.pieces = None;
         }
@@ -499,7 +499,7 @@ impl<'a, 's, 'c, 't> TrialState<'a, 's, 'c, 't> {
             let (timestamp_ms, ..) = PartDecoder::of_entry(self.input, Vec::new())?;
             let first = calls.keyspace.applied() + 1;
             let pieces = Pieces::new(first, timestamp_ms, parts.conditions(), effects);
-            self.pieces.insert(pieces).put_run(&mut self.out);
+            self.pieces.insert(Box::new(pieces)).put_run(&mut self.out);
         } else {
             parts.conditions().put(&mut self.out);
             entry::put_tried(&mut self.out, &self.reply, calls.count, &calls.out);

@@ -59,7 +59,7 @@ enum TrialPhase {
     /// It runs on a worker thread.
     Running,
     /// It has built an entry, which the pieces of its effects must precede.
-    Staging(Pieces, BuiltEntry),
+    Staging(Box<Pieces>, BuiltEntry),
 }
 
 /// A speculative execution that did not complete at once on the event loop.

@@ -91,7 +91,7 @@ impl StagedTransaction {
             match std::task::ready!(self.session.poll_answer(cx)) {
                 answer if self.is_executing() => break answer,
                 Ok(Reply::Int(object)) => {
-                    (self.object, self.attempts) = (Some(object.to_string()), 0)
+                    (self.object, self.attempts) = (Some(object.to_string()), 0);
                 }
                 Ok(Reply::Ok) => (self.stored, self.attempts) = (self.stored + 1, 0),
                 Ok(refusal @ Reply::Error(_)) => break Ok(refusal),

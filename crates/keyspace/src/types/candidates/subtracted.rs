@@ -9,8 +9,8 @@ use std::ops::ControlFlow;
 
 use quorate_engine::EngineError;
 
-use super::candidates::Candidates;
-use super::dictionary::{Dictionary, hash};
+use super::Candidates;
+use crate::types::dictionary::{Dictionary, hash};
 
 /// Up to this many sets, plain lookups are as cheap as collecting hashes.
 const FEW_SETS: usize = 2;
