@@ -80,6 +80,10 @@ impl Session for NodeSession {
         self.pipeline.set_consistency(consistency);
     }
 
+    fn accept_encoded(&mut self) {
+        self.pipeline.accept_encoded();
+    }
+
     fn act_as(&mut self, sender: Sender) {
         self.pipeline.act_as(sender);
     }

@@ -148,7 +148,7 @@ impl ReadQueues {
                 let since = *scripts_since.get_or_insert_with(|| on.now());
                 scripts.read(on, (now_ms, since), &budget, (&part, &parts))
             } else {
-                outcome_of(&part, &budget, |command| {
+                outcome_of(&part, &budget, read.reply_handle.list_form(), |command| {
                     keyspace.read(&budget, now_ms, command.db, command.spec, parts.args(command))
                 })
             };

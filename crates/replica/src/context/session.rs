@@ -27,9 +27,11 @@ use std::task::{Context, Poll, Waker};
 use quorate_api::acl::AclVersion;
 use quorate_api::audit::Sender;
 use quorate_api::buffers::{Account, Charge, Pool};
+use quorate_api::encoded::EncodedList;
 use quorate_api::scope::FullScope;
 use quorate_api::{Answer, Consistency, Error, Reply};
 use quorate_consensus::planted::{self, PlantedBug};
+use quorate_keyspace::ListForm;
 pub(crate) use quorate_keyspace::reply_size::bytes_of;
 
 use self::executed::SlowCommandTimes;
@@ -187,6 +189,8 @@ struct SessionState {
     is_abandoned: bool,
     seen: u64,
     consistency: Option<Consistency>,
+    /// How reads may return many elements.
+    list_form: ListForm,
     /// The tickets (IDs) of the session's blocked commands.
     tickets: Vec<u64>,
     pops: BlockingPopState,
@@ -334,6 +338,11 @@ impl SharedSession {
     /// Sets the default consistency of the session's reads.
     pub fn set_consistency(&self, consistency: Option<Consistency>) {
         self.0.borrow_mut().consistency = consistency;
+    }
+
+    /// Allows the session's reads to return [encoded](quorate_api::encoded) lists.
+    pub fn accept_encoded(&self) {
+        self.0.borrow_mut().list_form = ListForm::Encoded;
     }
 
     /// Records that the session's subsequent commands were authorized under `acl_version`.
@@ -537,7 +546,8 @@ impl SessionState {
 
     /// The pool to charge for `reply`, or `None` if the reply does not own its memory.
     fn pool_of(&self, kind: CommandKind, reply: &Reply) -> Option<&Pool> {
-        let is_list = matches!(reply, Reply::Array(_) | Reply::Map(_) | Reply::Set(_));
+        let is_list = matches!(reply, Reply::Array(_) | Reply::Map(_) | Reply::Set(_))
+            || EncodedList::of(reply).is_some();
         let is_from_write = matches!(reply, Reply::Bulk(_)) && kind.is_write();
         let is_copy = matches!(reply, Reply::Bulk(value)
             if value.len() >= WEIGHED_BYTES_MIN && value.is_unique());

@@ -14,7 +14,7 @@ use quorate_consensus::{
     Term,
 };
 use quorate_engine::{Background, Engine, EngineError};
-use quorate_keyspace::{Budget, EntryContext, Flush, Keyspace, Read, blocked_on};
+use quorate_keyspace::{Budget, EntryContext, Flush, Keyspace, ListForm, Read, blocked_on};
 
 use crate::encoding::entry::{CleanupLimits, Command, Part, PartDecoder};
 use crate::encoding::format::CARRIED_FORMAT;
@@ -648,7 +648,7 @@ impl StateMachine {
                 let args = reads.parts().args(command);
                 self.keyspace.look(command.db, command.spec, args).map(Read::Reply)
             };
-            match outcome_of(&part, &Budget::of_an_entry(), look)? {
+            match outcome_of(&part, &Budget::of_an_entry(), ListForm::Ordinary, look)? {
                 Read::Reply(reply) => answers(owner, ApplyOutput::Answer(Ok(reply))),
                 Read::NeedsTimestamp(_) => unreachable!("an entry has its timestamp"),
             }

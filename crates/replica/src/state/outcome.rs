@@ -2,20 +2,22 @@
 
 use quorate_api::Reply;
 use quorate_engine::EngineError;
-use quorate_keyspace::{Budget, Read, reply_too_large};
+use quorate_keyspace::{Budget, ListForm, Read, reply_too_large};
 
 use crate::encoding::entry::{Command, Part};
 use quorate_keyspace::reply_size::bytes_of;
 
 /// Executes `part` by calling `read` for each command. A transaction fails before its next command
-/// if its replies so far exceed the limit that `budget` sets for one reply.
+/// if its replies so far exceed the limit that `budget` sets for one reply. Only a single command
+/// returns its lists in `form`, because the node itself inspects the replies of some transactions.
 pub(crate) fn outcome_of(
     part: &Part,
     budget: &Budget,
+    form: ListForm,
     mut read: impl FnMut(&Command) -> Result<Read, EngineError>,
 ) -> Result<Read, EngineError> {
     match part {
-        Part::Command(command) => read(command),
+        Part::Command(command) => budget.with_form(form, || read(command)),
         Part::Transaction { commands, .. } => {
             let mut replies = Vec::with_capacity(commands.len());
             let mut bytes = 0;

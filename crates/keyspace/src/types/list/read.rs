@@ -2,6 +2,7 @@
 
 use std::ops::ControlFlow;
 
+use quorate_api::encoded::Shape;
 use quorate_api::{Args, Kind, Reply};
 
 use super::{End, View, negatable, place_of, range_of};
@@ -34,16 +35,16 @@ pub(super) fn lindex(on: &ReadContext<'_>, args: Args<'_>) -> Outcome {
 /// LRANGE key start stop.
 pub(super) fn lrange(on: &ReadContext<'_>, args: Args<'_>) -> Outcome {
     let (start, stop) = (number::parse_or_error(args.at(2))?, number::parse_or_error(args.at(3))?);
-    let mut elements = Vec::new();
+    let mut elements = on.list_reply(Shape::Array);
     if let Some(record) = on.find_kind(args.at(1), Kind::List)? {
         let list = View::of(on, &record)?;
         let (first, count) = range_of(start, stop, list.len());
         list.visit(first, count, &mut |element| {
-            elements.push(reply(element, on.copies));
+            elements.push_value(&element);
             ControlFlow::Continue(())
         })?;
     }
-    Ok(Reply::Array(elements))
+    Ok(elements.finish())
 }
 
 /// The options of LPOS.

@@ -29,7 +29,7 @@ use quorate_api::{Args, Error};
 use quorate_consensus::planted::{self, PlantedBug};
 use quorate_engine::{DeferReason, EngineError};
 use quorate_env::{Clock, Mono};
-use quorate_keyspace::{Budget, FetchedRecords, FrozenView, Read};
+use quorate_keyspace::{Budget, FetchedRecords, FrozenView, ListForm, Read};
 
 use super::ExecutableRead;
 use crate::commands::jobs::CommandJob;
@@ -302,7 +302,8 @@ impl WorkerThreadReads {
         let is_from_disk = matches!(route, ReadWorkerKind::Short(DeferReason::NotInMemory));
         self.last_number += 1;
         let (number, bytes) = (self.last_number, batch.parts.clone());
-        let accounts = Vec::from_iter(batch.reply_handles.iter().map(ReplyHandle::account));
+        let clients =
+            Vec::from_iter(batch.reply_handles.iter().map(|it| (it.account(), it.list_form())));
         let cancelled = Arc::new(AtomicBool::new(batch.is_abandoned()));
         let mut budget = budget.cancelled_by(Arc::clone(&cancelled));
         let (is_search, deadline) = match route {
@@ -324,7 +325,7 @@ impl WorkerThreadReads {
         on.jobs.run(lane, move || {
             CommandJob::Read(
                 number,
-                answer(view, route, (&bytes, accounts), now_ms, &budget, &*clock),
+                answer(view, route, (&bytes, clients), now_ms, &budget, &*clock),
             )
         });
     }
@@ -470,11 +471,12 @@ fn takes_too_long() -> Error {
     Error::not_applied("this read takes too long; ask for less data per request")
 }
 
-/// Executes the reads in `bytes` on a worker thread, within `budget` and their memory `accounts`.
+/// Executes the reads in `bytes` on a worker thread, within `budget`. `clients` has the memory
+/// account and the list form of each read.
 fn answer(
     view: SharedKeyspaceView,
     mut route: ReadWorkerKind,
-    (bytes, accounts): (&[u8], Vec<Option<Account>>),
+    (bytes, clients): (&[u8], Vec<(Option<Account>, ListForm)>),
     now_ms: u64,
     budget: &Budget,
     clock: &dyn Clock,
@@ -483,9 +485,10 @@ fn answer(
     let mut parts = PartDecoder::bare(bytes, Vec::new());
     let (mut reads, mut returned, few) = (Vec::new(), 0, Budget::of_a_turn());
     let mut stopwatch = Stopwatch::start(clock);
-    let mut accounts = accounts.into_iter();
+    let mut clients = clients.into_iter();
     // Decoding can't fail: this node has encoded these bytes itself.
     while let Ok(Some(part)) = parts.next() {
+        let (account, form) = clients.next().unwrap_or((None, ListForm::Ordinary));
         // Past the limit, use a small budget: large reads are deferred to the `long-reads` thread,
         // and short reads are still answered without waiting for them.
         let budget = if returned > RETURNED_BYTES_MAX { &few } else { budget };
@@ -496,7 +499,7 @@ fn answer(
             let state = ScriptReadView { read: &read, code: frozen.code(), budget, on_loop: None };
             scripts.run_on_lane(&state, (&part, &parts))
         } else {
-            outcome_of(&part, budget, |one| read(one.db, one.spec, parts.args(one)))
+            outcome_of(&part, budget, form, |one| read(one.db, one.spec, parts.args(one)))
         };
         let (weight, mut outcome) = match outcome {
             Err(EngineError::Deferred(_)) => (0, None),
@@ -504,7 +507,7 @@ fn answer(
             outcome => (0, Some(outcome?)),
         };
         let mut charge = None;
-        match accounts.next().flatten().filter(|_| weight >= WEIGHED_BYTES_MIN) {
+        match account.filter(|_| weight >= WEIGHED_BYTES_MIN) {
             Some(account) if route.is_first_attempt() && !account.has_space_for(weight) => {
                 outcome = None;
             }

@@ -9,7 +9,7 @@ use quorate_api::scope::is_cross_slot;
 use quorate_api::{Args, OwnedArgs, Reply, Spec};
 use quorate_engine::{DeferReason, EngineError};
 use quorate_env::{Clock, Mono};
-use quorate_keyspace::{Budget, Keyspace, Read, StoredCode};
+use quorate_keyspace::{Budget, Keyspace, ListForm, Read, StoredCode};
 use quorate_script::{Host, Interpreter, Limits, LogLevel, StopReason};
 
 use crate::commands::propose::trial;
@@ -113,7 +113,7 @@ impl ReadScriptRunner {
         (part, parts): (&Part, &PartDecoder<'_>),
     ) -> Result<Read, EngineError> {
         let read = |command: &Command| self.command(lua, state, command, parts.args(command));
-        let outcome = outcome_of(part, state.budget, read);
+        let outcome = outcome_of(part, state.budget, ListForm::Ordinary, read);
         self.node.end_run(matches!(outcome, Ok(Read::Reply(_))));
         outcome
     }

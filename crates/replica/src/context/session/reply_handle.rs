@@ -6,6 +6,7 @@ use quorate_api::audit::Sender;
 use quorate_api::buffers::{Account, Pool};
 use quorate_api::limits::UNREAD_BYTES_FREE;
 use quorate_api::{Answer, Error, Reply};
+use quorate_keyspace::ListForm;
 
 use super::{
     CommandKind, ReplyHandle, SharedSession, WEIGHED_BYTES_MIN, WideReadCounter, bytes_of,
@@ -162,6 +163,11 @@ impl ReplyHandle {
     pub(crate) fn account(&self) -> Option<Account> {
         let state = self.session.0.borrow();
         Some(state.account_in(state.pool.as_ref()?).clone())
+    }
+
+    /// Returns how this read may return many elements.
+    pub(crate) fn list_form(&self) -> ListForm {
+        self.session.0.borrow().list_form
     }
 
     /// Returns whether the read must drop `reply`, and run again when there is memory.
