@@ -98,3 +98,26 @@ fn suffix_of<'a>(channel: &'a [u8], family: &[u8]) -> Option<&'a [u8]> {
     let digits = rest.iter().take_while(|byte| byte.is_ascii_digit()).count();
     rest.get(digits..)?.strip_prefix(b"__:")
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::acl::{AclVersion, User};
+    use crate::encoded::{ListEncoder, Shape};
+
+    #[test]
+    fn names_are_removed_from_encoded_lists_too() {
+        let mut user = User::default();
+        user.set(b"~own:*").unwrap();
+        let (name, acl_version) = ("app".into(), AclVersion::TRUSTED);
+        let known = Arc::new(StoredUser { name, user, born: 1, acl_version, changed: 1 });
+        let keys = ReadableKeys::of(&known).unwrap();
+        let mut encoder = ListEncoder::default();
+        encoder.bulk(b"own:1");
+        encoder.bulk(b"secret");
+        let (all, own) = (encoder.finish(Shape::Array), Reply::Array(vec![Reply::bulk(b"own:1")]));
+        assert_eq!(keys.filter(CommandId::Keys, all.clone()), own);
+        let page = |names| Reply::Array(vec![Reply::bulk(b"0"), names]);
+        assert_eq!(keys.filter(CommandId::Scan, page(all)), page(own));
+    }
+}
