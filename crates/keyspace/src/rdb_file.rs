@@ -205,7 +205,8 @@ impl RdbFile {
                 Some(ValueSummary::default())
             }
         };
-        let now = Now { log_ms: self.expired_ms, offset: self.databases.clock_offset };
+        let now =
+            Now { log_ms: self.expired_ms, offset: self.databases.offset_of(record.revision()) };
         self.pass = match outline {
             None => Pass::Measure(ValueSummary::default(), Cursor::new(now)),
             // The value is completely written, or is a hash whose fields have all expired.

@@ -24,13 +24,14 @@ use std::cell::Cell;
 use std::ops::ControlFlow;
 
 use bytes::Bytes;
-use quorate_api::KeyEvents;
 use quorate_api::key_events::Class;
+use quorate_api::{CommandId, KeyEvents};
 use quorate_engine::{Engine, EngineError, OldRecord, RangeGrouping, Reader};
 
 use self::system_records::SystemRecords;
 use crate::layout::copies::COPY_BYTES_MAX;
 use crate::layout::record::{Head, Record, RecordSummary};
+use crate::layout::revision::revision;
 use crate::layout::slot;
 use crate::layout::space::{self, KeyBuf, damaged};
 use crate::layout::system_space::{self, State};
@@ -195,7 +196,14 @@ impl Store {
     pub(crate) fn put_of_node(&mut self, name: &[u8], value: Bytes) -> Result<(), EngineError> {
         self.put(system_space::node_key(name).as_slice(), value)?;
         if name == system_space::CLUSTER_FORMAT {
-            self.system.format = system_space::cluster_format(&self.engine)?;
+            let format = system_space::cluster_format(&self.engine)?;
+            let before = std::mem::replace(&mut self.system.format, format);
+            let converts = quorate_api::command::spec(CommandId::ClockOffset).format;
+            if before < converts && format >= converts && self.state.applied > 0 {
+                let first = revision(self.state.applied + 1, 0);
+                self.system.databases.change_unstored().converted_from = first;
+                self.put_copy(system_space::converted_from_key().as_slice(), &first.to_be_bytes())?;
+            }
         }
         Ok(())
     }

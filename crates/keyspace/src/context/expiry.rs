@@ -31,12 +31,6 @@ impl Now {
         };
         Some(self.offset.to_log(u64::try_from(wall_ms).unwrap_or(0)))
     }
-
-    /// Returns the milliseconds from `origin` to `deadline_ms` on the wall clock.
-    pub(crate) fn report(self, deadline_ms: u64, origin: TimeBase) -> i64 {
-        let from = if origin == TimeBase::Timestamp { self.wall_ms() } else { 0 };
-        i64::try_from(self.offset.to_wall(deadline_ms).saturating_sub(from)).unwrap_or(i64::MAX)
-    }
 }
 
 /// The unit of a time argument.

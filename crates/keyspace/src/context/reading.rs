@@ -12,7 +12,7 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use crate::context::budget::BudgetedReader;
 use crate::context::counts::CountCache;
-use crate::context::expiry::Now;
+use crate::context::expiry::{Now, TimeBase};
 use crate::context::stop::{EarlyExit, Outcome, settle};
 use crate::layout::copies::CopyArena;
 use crate::layout::database::{Database, Databases};
@@ -213,6 +213,17 @@ impl<'a> ReadContext<'a> {
 
     pub(crate) fn now(&self) -> Now {
         Now { log_ms: self.now_ms, offset: self.databases.clock_offset }
+    }
+
+    /// Returns the milliseconds from `origin` to a deadline of the key with `revision`, on the wall
+    /// clock.
+    pub(crate) fn report(&self, deadline_ms: u64, revision: u64, origin: TimeBase) -> i64 {
+        let now = self.now();
+        let ms = match origin {
+            TimeBase::Timestamp => now.offset.to_wall(deadline_ms).saturating_sub(now.wall_ms()),
+            TimeBase::Epoch => self.databases.offset_of(revision).to_wall(deadline_ms),
+        };
+        i64::try_from(ms).unwrap_or(i64::MAX)
     }
 
     /// The time with which deadlines are compared: [`ReadContext::now_ms`], unless an import has

@@ -43,8 +43,8 @@ pub(crate) fn ttl(on: &ReadContext<'_>, id: CommandId, args: Args<'_>) -> Outcom
     let Some(record) = on.find(args.at(1))? else { return Ok(Reply::Int(-2)) };
     let Some(expire_ms) = record.expire_ms() else { return Ok(Reply::Int(-1)) };
     let absolute = matches!(id, CommandId::Expiretime | CommandId::Pexpiretime);
-    let ms =
-        on.now().report(expire_ms, if absolute { TimeBase::Epoch } else { TimeBase::Timestamp });
+    let origin = if absolute { TimeBase::Epoch } else { TimeBase::Timestamp };
+    let ms = on.report(expire_ms, record.revision(), origin);
     let in_seconds = matches!(id, CommandId::Ttl | CommandId::Expiretime);
     Ok(Reply::Int(if in_seconds { rounded_seconds(ms) } else { ms }))
 }

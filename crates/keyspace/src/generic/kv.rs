@@ -74,7 +74,8 @@ fn done(done: bool, revision: u64) -> Reply {
 /// KV.GET key: value, revision, and expiry in Unix milliseconds or nil.
 pub(crate) fn get(on: &ReadContext<'_>, args: Args<'_>) -> Outcome {
     let Some(record) = on.find_string(args.at(1))? else { return Ok(Reply::Nil) };
-    let expire_ms = record.expire_ms().map_or(Reply::Nil, |ms| int(on.now().offset.to_wall(ms)));
+    let date = |ms| Reply::Int(on.report(ms, record.revision(), TimeBase::Epoch));
+    let expire_ms = record.expire_ms().map_or(Reply::Nil, date);
     Ok(Reply::Array(vec![record.reply(on.copies), int(record.revision()), expire_ms]))
 }
 

@@ -188,11 +188,12 @@ impl Key {
     }
 
     fn reply(&self, on: &ReadContext<'_>) -> Outcome {
+        let offset = on.databases.offset_of(self.head.revision);
         Ok(Reply::Array(vec![
             Reply::bulk(&self.name),
             Reply::Simple(self.head.kind.name().into()),
             int(self.head.revision),
-            self.head.expire_ms.map_or(Reply::Nil, |ms| int(on.now().offset.to_wall(ms))),
+            self.head.expire_ms.map_or(Reply::Nil, |ms| int(offset.to_wall(ms))),
             data_type::length(on, self.head.kind, &self.name)
                 .unwrap_or(Ok(int(self.payload_bytes as u64)))?,
         ]))

@@ -66,6 +66,9 @@ pub(crate) struct Databases {
     pub(crate) holds_expiry: bool,
     /// Relates deadlines to the wall clock. The offset has its own record.
     pub(crate) clock_offset: ClockOffset,
+    /// Keys below this revision were last written before the upgrade to cluster format 7. The
+    /// number has its own record.
+    pub(crate) converted_from: u64,
     /// The foreign keys. Set from a split until its foreign keys are removed.
     pub(crate) foreign: Option<Box<ForeignRecords>>,
     /// The key counts of a split's sides. Set from the preparation of the split until its foreign
@@ -90,6 +93,7 @@ impl Default for Databases {
             next_physical: 0,
             holds_expiry: false,
             clock_offset: ClockOffset::default(),
+            converted_from: 0,
             foreign: None,
             counts: None,
             caches: Arc::default(),
@@ -110,6 +114,12 @@ impl Databases {
     #[inline]
     pub(crate) fn expiry_clock(&self, now_ms: u64) -> u64 {
         if self.holds_expiry { 0 } else { now_ms }
+    }
+
+    /// Returns the offset with which the deadlines of a key with `revision` are reported as dates.
+    /// An earlier release has reported its deadlines unconverted, and those dates must not change.
+    pub(crate) fn offset_of(&self, revision: u64) -> ClockOffset {
+        if revision < self.converted_from { ClockOffset::default() } else { self.clock_offset }
     }
 
     /// Returns the metadata of the database `db`.

@@ -22,6 +22,7 @@
 //! [01][28]                        which notifications are published, see `events`
 //! [01][29]                        the memory limit by which requests and scripts get their shares
 //! [01][2a]                        the latest step of the wall clock; see `clock_offset`
+//! [01][2b]                        the first revision of cluster format 7, after an upgrade
 //! [01][2e]                        the settings of eviction
 //! [01][2f]                        the cache list, unless it is empty; see `caches`
 //! [01][30]                        the import that is under way: step u64, position; see `import`
@@ -59,6 +60,7 @@ const ROLES: u8 = 0x25;
 const KEY_EVENTS: u8 = 0x28;
 const MEMORY_LIMIT: u8 = 0x29;
 const CLOCK_OFFSET: u8 = 0x2a;
+const CONVERTED_FROM: u8 = 0x2b;
 const EVICTION: u8 = 0x2e;
 const CACHES: u8 = 0x2f;
 const IMPORT: u8 = 0x30;
@@ -193,6 +195,11 @@ pub(crate) fn memory_limit_key() -> KeyBuf {
 /// Key of the offset between the log's time and the wall clock.
 pub(crate) fn clock_offset_key() -> KeyBuf {
     kind(CLOCK_OFFSET)
+}
+
+/// Key of [`crate::layout::database::Databases::converted_from`].
+pub(crate) fn converted_from_key() -> KeyBuf {
+    kind(CONVERTED_FROM)
 }
 
 /// Key of the record of the import in progress.

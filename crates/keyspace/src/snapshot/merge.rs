@@ -92,7 +92,9 @@ impl Merge {
         (store.system.memory_limit, store.system.staged_bytes) = (u64::MAX, 0);
         store.look_for_garbage()?;
         let databases = store.system.databases.change();
-        databases.clock_offset = std::mem::take(databases).clock_offset;
+        let of_root = std::mem::take(databases);
+        databases.clock_offset = of_root.clock_offset;
+        databases.converted_from = of_root.converted_from;
         caches::reload(store)?;
         // The shards' tombstones are dropped, so an earlier watch of an absent key must abort.
         store.system.housekeeping.change().floor = revision(index, 0);

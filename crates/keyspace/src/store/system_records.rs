@@ -64,6 +64,9 @@ impl SystemRecords {
             cached(engine, &system_space::databases_key(), fresh, Databases::decode)?;
         databases.value.caches = system_space::caches(engine)?.into();
         databases.value.clock_offset = ClockOffset::load(engine)?;
+        let converted_from = bytes(system_space::converted_from_key())?;
+        let converted_from = converted_from.map_or(Some(0), |stored| Decoder::new(&stored).u64());
+        databases.value.converted_from = converted_from.ok_or_else(|| damaged("revision"))?;
         databases.value.indexes = Indexes::load(engine)?;
         Ok(Self {
             format: system_space::cluster_format(engine)?,

@@ -59,6 +59,7 @@ use crate::commands::write::cleaning::{CleanupScheduler, indexing_step, indexing
 use crate::commands::write::eviction::Evictor;
 use crate::commands::write::in_flight::ProposedEntry;
 use crate::commands::write::inbound::LeaderQueue;
+use crate::commands::write::own::own_rights;
 use crate::commands::write::writes::refuse;
 use crate::context::effects::FatalError;
 use crate::context::local::ReplicaContext;
@@ -287,6 +288,7 @@ impl Proposer<'_> {
         let [log_ms, wall_ms] = [offset.log_ms, offset.wall_ms].map(|ms| ms.to_string());
         let mut entry = Vec::new();
         entry::put_header(&mut entry);
+        own_rights(self.on).put(&mut entry);
         entry::put_internal(
             &mut entry,
             CommandId::ClockOffset,

@@ -9,6 +9,6 @@ pub(crate) mod in_flight;
 pub(crate) mod inbound;
 pub(crate) mod origins;
 
-mod own;
+pub(crate) mod own;
 pub(crate) mod staging;
 pub(crate) mod writes;

@@ -133,6 +133,9 @@ fn after_a_correction_absolute_times_follow_the_wall_clock_and_earlier_ttls_stay
     ]) {
         let mut sim = Sim::new(seed, nodes);
         assert_eq!(sim.ask(nodes, &["SET", "old", "v", "EX", "3600"]).0, ok());
+        // The offset must be recorded although `default` has a record.
+        assert_eq!(sim.ask(nodes, &["ACL", "SETUSER", "default", "-debug"]).0, ok());
+        sim.run_for(Duration::from_secs(1));
         by_script(&mut sim, nodes, "redis.call('TIME')[1] .. redis.call('INCR', 'n')");
         (1..=nodes).for_each(|number| sim.world.jump_clock(sim.host(number), step_ms));
         // Several nodes must first exchange their clock readings.

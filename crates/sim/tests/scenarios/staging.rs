@@ -165,7 +165,7 @@ fn a_read_whose_reply_does_not_fit_into_memory_is_refused_and_its_parts_are_not(
     let mut sim = Sim::with(1, 1, |_| (), |_, config| config.max_memory_bytes = 2 << 20, |_| ());
     let leader = sim.leader().unwrap();
     let push: Vec<_> = ["RPUSH", "l"].into_iter().chain(["x"; 6000]).collect();
-    for _ in 0..7 {
+    for _ in 0..20 {
         assert!(matches!(sim.ask(leader, &push).0, Frame::Int(_)));
     }
     let whole = format!("{:?}", sim.ask(leader, &["LRANGE", "l", "0", "-1"]).0);

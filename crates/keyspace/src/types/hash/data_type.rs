@@ -50,7 +50,7 @@ fn content(on: &ReadContext<'_>, record: &Record<'_>) -> Outcome {
         match expiry::time_at(on, record, name) {
             Ok(None) => elements.push((on.copies.reply(name), value)),
             Ok(Some(time)) => {
-                let time = Reply::Int(on.now().report(time, TimeBase::Epoch));
+                let time = Reply::Int(on.report(time, record.revision(), TimeBase::Epoch));
                 elements.push((on.copies.reply(name), Reply::Array(vec![value, time])));
             }
             Err(error) => {

@@ -150,7 +150,7 @@ pub(crate) fn httl(on: &ReadContext<'_>, id: CommandId, args: Args<'_>) -> Outco
         let time = if hash.get(field)?.is_none() || gone.has(field)? {
             NO_FIELD
         } else if let Some(expire_ms) = expiry::time_at(on, &record, field)? {
-            let ms = on.now().report(expire_ms, origin);
+            let ms = on.report(expire_ms, record.revision(), origin);
             if in_seconds { rounded_seconds(ms) } else { ms }
         } else {
             NO_TIME

@@ -62,7 +62,7 @@ impl PendingWrites {
 }
 
 /// Returns the preconditions (ACL version) for the writes that the node itself generates.
-pub(super) fn own_rights(on: &ReplicaContext) -> AclPreconditions {
+pub(crate) fn own_rights(on: &ReplicaContext) -> AclPreconditions {
     UserConditions::of(on.keyspace(), &SharedSession::default()).conditions
 }
 
