@@ -137,7 +137,7 @@ fn a_script_that_exceeds_a_lua_limit_changes_nothing() {
     cluster.tell(0, &["RPUSH", "jobs", "job"]);
     for work in [
         "local s = 'x' while true do s = s .. s end",
-        "local s = ('x'):rep(1e7) return {s, s, s, s, s, s}",
+        "local s, r = ('x'):rep(1e7), {} for i = 1, 30 do r[i] = s end return r",
         "local function try() if not pcall(try) then try() end end try()",
     ] {
         let script = format!("redis.call('rpop', 'jobs') {work}");
