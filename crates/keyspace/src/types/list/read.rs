@@ -40,7 +40,7 @@ pub(super) fn lrange(on: &ReadContext<'_>, args: Args<'_>) -> Outcome {
         let list = View::of(on, &record)?;
         let (first, count) = range_of(start, stop, list.len());
         list.visit(first, count, &mut |element| {
-            elements.push_value(&element);
+            elements.push_value(element);
             ControlFlow::Continue(())
         })?;
     }
