@@ -131,7 +131,7 @@ def a_transaction_of_scripts(t: Trial, size: int) -> None:
 
 @stated.TRANSACTION.case("a transaction can have at most")
 def a_transaction_that_wakes_clients(t: Trial, size: int) -> None:
-    waiting = [t.resp() for _ in range(size // 32)]
+    waiting = [t.resp() for _ in range(size // 256)]
     for link in waiting:
         link.send("BLPOP", "q", 0)
     until("all wait", lambda: t.info("blocked_clients") == len(waiting))

@@ -40,8 +40,8 @@ INLINE = limit("inline", "64 KiB", ONLY_RESP, "INLINE_BYTES_MAX")
 DISCARDED = limit("discarded", "512 MiB", ONLY_RESP, "REFUSED_BYTES_MAX")
 TRANSACTION_BYTES = limit("transaction-bytes", "64 MiB", ONLY_RESP, "", row("total size of a transaction's arguments and watched keys", "128 8"))
 TRANSACTION_ARGUMENTS = limit("transaction-arguments", "5,242,880", ONLY_RESP, "TRANSACTION_ARGS_MAX", row("arguments per transaction"))
-TRANSACTION = limit("transaction", "65,536", ONLY_RESP, "TRANSACTION_COMMANDS_MAX", row("commands per transaction, and watched keys per connection"))
-WATCHED = limit("watched", "65,536", COMMANDS, "WATCHES_MAX", row("commands per transaction, and watched keys per connection"))
+TRANSACTION = limit("transaction", "524,288", ONLY_RESP, "TRANSACTION_COMMANDS_MAX", row("commands per transaction"))
+WATCHED = limit("watched", "65,536", COMMANDS, "WATCHES_MAX", row("watched keys per connection"))
 DATABASES = limit("databases", "16", COMMANDS, "DATABASES", row("databases"))
 REPLY = limit("reply", "256 MiB", ALL, "OUTPUT_BYTES_MAX", row("size of one reply"),
               http("a JSON response"))
@@ -227,6 +227,7 @@ NODE_NAME = limit("node-name", "64", ONLY_HTTP, "ID_BYTES_MAX", Place("docs/refe
 # Constants of limits.rs that only pace the work. They reject nothing, and clients cannot observe their values.
 PACES = {
     "ENTRY_BYTES_TARGET": "where a batch is closed",
+    "UNSTAGED_COMMANDS_MAX": "where a transaction is staged; `transaction` goes through it",
     "OUTPUT_BYTES_PAUSE": "where a connection waits for its client; `unread-of-one` goes through it",
     "UNREAD_PAUSE_MS_MAX": "how long it waits",
     "LEASE_STEP_MS_MAX": "the longest step of the lease clock",

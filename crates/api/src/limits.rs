@@ -22,7 +22,9 @@ pub const REFUSED_BYTES_MAX: usize = 512 * 1024 * 1024;
 /// The maximum line length of an inline command, as in Redis.
 pub const INLINE_BYTES_MAX: usize = 64 * 1024;
 /// The maximum number of commands in a transaction (MULTI/EXEC).
-pub const TRANSACTION_COMMANDS_MAX: usize = 64 * 1024;
+pub const TRANSACTION_COMMANDS_MAX: usize = 512 * 1024;
+/// A transaction that writes is staged if it has more commands than this.
+pub const UNSTAGED_COMMANDS_MAX: usize = 64 * 1024;
 /// The maximum number of arguments in a transaction. The event loop handles them without yielding.
 pub const TRANSACTION_ARGS_MAX: usize = 5 * ARGS_MAX;
 /// The maximum number of commands in a log entry. A revision must encode both the entry's index and

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 
-use quorate_api::limits::{COMMAND_BYTES_MAX, IMPORT_POSITION_BYTES_MAX, TRANSACTION_COMMANDS_MAX};
+use quorate_api::limits::{COMMAND_BYTES_MAX, IMPORT_POSITION_BYTES_MAX, UNSTAGED_COMMANDS_MAX};
 use quorate_api::{Args, OwnedArgs};
 use quorate_client::halt::{Outcome, StepError, key_name};
 use quorate_client::redis::connection::{put_command, put_header, put_word};
@@ -27,7 +27,7 @@ pub(crate) const BYTES_TARGET: usize = 1024 * 1024;
 /// bytes of overhead per argument.
 pub(crate) const BYTES_MAX: usize = COMMAND_BYTES_MAX - 2 * IMPORT_POSITION_BYTES_MAX;
 pub(crate) const BYTES_PER_ARG: usize = 8;
-const COMMANDS_MAX: usize = TRANSACTION_COMMANDS_MAX - 6;
+const COMMANDS_MAX: usize = UNSTAGED_COMMANDS_MAX - 6;
 /// The longest string that is batched into an MSET. A longer string gets its own SET, which saves a
 /// copy and lets an error name the key.
 const GATHERED_BYTES_MAX: usize = 16 * 1024;

@@ -67,9 +67,9 @@ impl QueuedTransaction {
         self.queued.iter().any(|queued| could(queued.spec.id))
     }
 
-    /// Returns the size of the queued commands in bytes.
+    /// Returns the memory that the queued commands use.
     pub(crate) fn bytes(&self) -> usize {
-        self.bytes
+        self.bytes + size_of_val(&*self.queued)
     }
 
     /// Queues a command, or fails if the transaction would exceed `bytes_max`. `watched_bytes`

@@ -34,11 +34,13 @@ pub enum Consumer {
     Watchers,
     /// Elements that were popped for a client that has left, and wait to return to their keys.
     UndeliveredElements,
+    /// Scripts and transactions that exceed their limits. This account only notes refusals.
+    LargeRequests,
 }
 
 impl Consumer {
     /// All consumers, in the order of their declaration.
-    pub(super) const ALL: [Self; 7] = [
+    pub(super) const ALL: [Self; 8] = [
         Self::UnreadMessages,
         Self::QueuedMessages,
         Self::Invalidations,
@@ -46,6 +48,7 @@ impl Consumer {
         Self::Subscriptions,
         Self::Watchers,
         Self::UndeliveredElements,
+        Self::LargeRequests,
     ];
 
     /// Returns the consumer's name in errors and alarms.
@@ -58,6 +61,7 @@ impl Consumer {
             Self::Subscriptions => "subscriptions",
             Self::Watchers => "watchers",
             Self::UndeliveredElements => "undelivered elements",
+            Self::LargeRequests => "the size of a script or transaction",
         }
     }
 }

@@ -5,8 +5,8 @@ use quorate_api::command::{Cost, FORMAT_NEWEST, Family, Flags, format_refusal};
 use quorate_api::delivery::{consumes, is_return};
 use quorate_api::limits::{
     ARGS_MAX, BUFFER_POOL_BYTES_MAX, COMMAND_BYTES_MAX, DATABASES, KEY_BYTES_MAX,
-    PIPELINE_COMMANDS_MAX, TRANSACTION_COMMANDS_MAX, UNREAD_BYTES_MAX, VALUE_BYTES_MAX,
-    WATCHES_MAX,
+    PIPELINE_COMMANDS_MAX, TRANSACTION_COMMANDS_MAX, UNREAD_BYTES_MAX, UNSTAGED_COMMANDS_MAX,
+    VALUE_BYTES_MAX, WATCHES_MAX,
 };
 use quorate_api::reply::ReplyCause;
 use quorate_api::{
@@ -311,11 +311,14 @@ impl Replica {
             return Some(Err(failure));
         }
         let calls = &transaction.calls;
-        if calls.len() > TRANSACTION_COMMANDS_MAX || transaction.watches.len() > WATCHES_MAX {
+        // Only a plain write must fit into one log entry.
+        let (commands_max, bytes_max) = match kind {
+            CommandKind::Write => (UNSTAGED_COMMANDS_MAX, COMMAND_BYTES_MAX),
+            _ => (TRANSACTION_COMMANDS_MAX, BUFFER_POOL_BYTES_MAX / 2),
+        };
+        if calls.len() > commands_max || transaction.watches.len() > WATCHES_MAX {
             return Some(Ok(Reply::err("too many commands in one transaction")));
         }
-        let bytes_max =
-            if kind == CommandKind::Staged { BUFFER_POOL_BYTES_MAX / 2 } else { COMMAND_BYTES_MAX };
         if staging::transaction_bytes(transaction) > bytes_max {
             return Some(Ok(ReplyCause::TransactionTooLarge.reply()));
         }

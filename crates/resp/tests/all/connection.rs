@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use quorate_api::acl::{AclVersion, DEFAULT_USER, StoredUser, User, Users};
+use quorate_api::buffers::{Consumer, Pool};
 use quorate_api::limits::{
     COMMAND_BYTES_MAX, OUTPUT_BYTES_PAUSE, PIPELINE_COMMANDS_MAX, REFUSED_BYTES_MAX,
     UNREAD_BYTES_EASY, UNREAD_BYTES_MAX, UNREAD_PAUSE_MS_MAX, UNREAD_STALL_MS_MAX, VALUE_BYTES_MAX,
@@ -386,13 +387,16 @@ fn the_last_words_reach_a_client_that_is_still_writing() {
 }
 
 #[test]
-fn a_transaction_is_bounded_too() {
-    let (mut world, link) = world();
+fn a_transaction_beyond_half_of_the_pool_is_refused_and_noted() {
+    let buffers = Pool::with_limit(2 * COMMAND_BYTES_MAX);
+    let mut world = TestHarness::new(Options { buffers: buffers.clone(), ..Options::default() });
+    let link = world.connect();
     let big = encode(&[b"SET", b"k", &vec![b'x'; COMMAND_BYTES_MAX / 3]]);
     assert_eq!(world.send(link, b"MULTI\r\n"), b"+OK\r\n");
     assert_eq!(world.send(link, &big), b"+QUEUED\r\n");
     assert_eq!(world.send(link, &big), b"+QUEUED\r\n");
     assert!(world.send(link, &big).starts_with(b"-ERR a transaction can have at most"));
+    assert_eq!(buffers.take_refusals(), [Consumer::LargeRequests]);
     assert!(world.send(link, b"EXEC\r\n").starts_with(b"-EXECABORT"));
     assert_eq!(world.send(link, b"PING\r\n"), b"+PONG\r\n");
 }

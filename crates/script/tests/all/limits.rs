@@ -224,8 +224,8 @@ fn a_library_that_never_ends_is_ended() {
 
 #[test]
 fn a_small_table_that_is_a_large_reply_is_refused() {
-    let mut machine = Interpreter::new(Limits::default());
-    let script = "local t = {('x'):rep(200)} for _ = 1, 30 do t = {t, t} end return t";
+    let mut machine = Interpreter::new(Limits::of_memory(1 << 30));
+    let script = "local t = {('x'):rep(20000)} for _ = 1, 30 do t = {t, t} end return t";
     let said = run(&mut machine, script, &mut MockHost::default()).unwrap();
     assert!(said.starts_with("stopped: err ERR the reply of the script is too large"), "{said}");
     let mut host = MockHost { patience: Some(100), ..MockHost::default() };

@@ -102,6 +102,8 @@ pub(crate) struct BuiltEntry {
     pub(crate) entry: Vec<u8>,
     /// After a large trial: the entries that must directly precede this one.
     pub(crate) pieces: Option<Box<Pieces>>,
+    /// Even a large trial has refused its request.
+    pub(crate) has_refused_large: bool,
     /// The Pub/Sub messages to publish when the entry is applied.
     pub(crate) messages: Vec<Message>,
     /// If the entry was cut short: how many requests it has. The others go into later entries.
@@ -164,6 +166,7 @@ pub(crate) fn make_entry(
             Ok(BuiltEntry {
                 entry: run.out,
                 pieces: run.pieces,
+                has_refused_large: run.has_refused_large,
                 messages,
                 kept,
                 bounds,
@@ -239,6 +242,7 @@ struct TrialState<'a, 's, 'c, 't> {
     retry_selector: Option<RetrySelector<'c>>,
     served: ServedClients,
     pieces: Option<Box<Pieces>>,
+    has_refused_large: bool,
     /// Reused memory for an encoded reply.
     reply: Vec<u8>,
     /// How many requests of the input the entry has so far.
@@ -277,6 +281,7 @@ impl<'a, 's, 'c, 't> TrialState<'a, 's, 'c, 't> {
             retry_selector: inputs.clients.map(|it| RetrySelector::new(&it.waiting, &it.supplied)),
             served: ServedClients::default(),
             pieces: None,
+            has_refused_large: false,
             reply: Vec::with_capacity(256),
             requests: 0,
             origin: None,
@@ -362,6 +367,7 @@ impl<'a, 's, 'c, 't> TrialState<'a, 's, 'c, 't> {
             // Job queues swallow this error, and run the same script again for ever.
             if let (true, Reply::Error(error)) = (self.inputs.is_large, refusal) {
                 tracing::warn!(error = %error.spelled(), "a large request was refused");
+                self.has_refused_large = true;
             }
             self.pieces = None;
         }

@@ -13,6 +13,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_api::CommandId;
+use quorate_api::buffers::Consumer;
 use quorate_consensus::peers::LinkKind;
 use quorate_consensus::{Group, Index, ProposeError, Term};
 use quorate_env::Mono;
@@ -243,6 +244,9 @@ impl Proposer<'_> {
             for &(nth, took) in &made.took {
                 tell_time(self.on, &taken, nth, took);
             }
+        }
+        if made.has_refused_large {
+            self.on.settings.buffers.account_of(Consumer::LargeRequests).note_refusal();
         }
         self.submit_draft(taken, made, BuildMethod::Trial { is_killed })
     }

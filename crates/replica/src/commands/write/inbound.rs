@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use quorate_api::limits::{
     COMMAND_BYTES_MAX, ENTRY_BYTES_MAX, ENTRY_BYTES_TARGET, ENTRY_COMMANDS_MAX, PENDING_BYTES_MAX,
-    TRANSACTION_COMMANDS_MAX,
+    UNSTAGED_COMMANDS_MAX,
 };
 use quorate_consensus::NodeId;
 use quorate_env::Mono;
@@ -29,7 +29,7 @@ const _: () = assert!(COMMAND_BYTES_MAX + ENTRY_BYTES_TARGET < BOTH_BYTES_MAX);
 const COMMAND_BYTES_MIN: usize = 9;
 /// The maximum number of commands in a batch. The transaction that fills a batch may overshoot the
 /// target size.
-const BATCH_COMMANDS_MAX: usize = ENTRY_BYTES_TARGET / COMMAND_BYTES_MIN + TRANSACTION_COMMANDS_MAX;
+const BATCH_COMMANDS_MAX: usize = ENTRY_BYTES_TARGET / COMMAND_BYTES_MIN + UNSTAGED_COMMANDS_MAX;
 // An entry with more than `ENTRY_COMMANDS_MAX` commands would stop every replica permanently.
 const _: () = assert!(BATCH_COMMANDS_MAX < INBOUND_BYTES_MAX / COMMAND_BYTES_MIN);
 const _: () = assert!(

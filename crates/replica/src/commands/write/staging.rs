@@ -25,7 +25,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll};
 
 use quorate_api::command::{self, Flags};
-use quorate_api::limits::COMMAND_BYTES_MAX;
+use quorate_api::limits::{COMMAND_BYTES_MAX, UNSTAGED_COMMANDS_MAX};
 use quorate_api::{Answer, Args, Call, CommandId, Error, OwnedArgs, Reply, Spec, Transaction};
 use quorate_engine::EngineError;
 use quorate_env::Mono;
@@ -115,7 +115,8 @@ pub(crate) fn may_be_staged(keyspace: &mut Keyspace, call: &Call<'_>) -> bool {
 /// True if the writing `transaction` is submitted in pieces. As for a command, an idempotency key
 /// rules that out.
 pub(crate) fn is_staged(on: &ReplicaContext, transaction: &Transaction) -> bool {
-    transaction_bytes(transaction) > on.settings.staged_above_bytes.min(COMMAND_BYTES_MAX)
+    let bytes_max = on.settings.staged_above_bytes.min(COMMAND_BYTES_MAX);
+    (transaction.calls.len() > UNSTAGED_COMMANDS_MAX || transaction_bytes(transaction) > bytes_max)
         && transaction.idempotency.is_none()
         && on.format() >= command::spec(CommandId::StageExec).format
 }

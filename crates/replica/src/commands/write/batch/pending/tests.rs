@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_api::limits::{ENTRY_BYTES_MAX, ENTRY_BYTES_TARGET, TRANSACTION_COMMANDS_MAX};
+use quorate_api::limits::{ENTRY_BYTES_MAX, ENTRY_BYTES_TARGET, UNSTAGED_COMMANDS_MAX};
 use quorate_api::{Consistency, OwnedCall, Transaction};
 
 use quorate_consensus::{Index, Term};
@@ -142,7 +142,7 @@ fn smallest(commands: usize, blocks: usize) -> Vec<u8> {
     for _ in 0..commands {
         entry::put_command(&mut parts, &call("DEL").as_call());
     }
-    let calls = vec![call("GET"); TRANSACTION_COMMANDS_MAX];
+    let calls = vec![call("GET"); UNSTAGED_COMMANDS_MAX];
     let block = Transaction { calls, ..Transaction::default() };
     (0..blocks).for_each(|_| entry::put_transaction(&mut parts, &block));
     parts
