@@ -402,3 +402,19 @@ fn every_function_survives_many_arguments() {
         return called > 500";
     assert_eq!(run(&mut machine, script, &mut MockHost::default()).as_deref(), Ok("1"));
 }
+
+/// The order of a table's keys reveals their hashes. With equal hashes, reading a queue's jobs
+/// would take quadratic time.
+#[test]
+fn long_strings_that_differ_only_in_their_first_bytes_get_different_hashes() {
+    let mut machine = Interpreter::new(Limits::default());
+    let mut order = |first: u32| {
+        let script = format!(
+            "local t, order = {{}}, {{}} \
+             for i = 1, 16 do t[({first} + i) .. ('x'):rep(1200)] = i end \
+             for _, i in pairs(t) do order[#order + 1] = i end return table.concat(order, ' ')"
+        );
+        run(&mut machine, &script, &mut MockHost::default()).unwrap()
+    };
+    assert_ne!(order(100), order(200));
+}
