@@ -175,6 +175,9 @@ impl<'a> Sketch<'a> {
         }
         let mut at = 0;
         for run in sparse::runs(self.registers) {
+            if at + run.length > REGISTERS {
+                return Err(damaged());
+            }
             if run.number > 0 {
                 (at..at + run.length).for_each(|index| all.raise(index, run.number));
             }

@@ -69,6 +69,7 @@ impl Window {
         let (mut at, mut index) = (0, 0);
         let mut previous = Run { number: u8::MAX, length: 0, bytes: 0 };
         for run in runs(bytes) {
+            (index < REGISTERS).then_some(())?;
             // Runs never merge across an edge, unless a register next to the edge changes.
             let is_edge = run.number != previous.number;
             if index < first && is_edge {
