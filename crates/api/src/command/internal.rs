@@ -106,7 +106,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         .flags(Flags::INTERNAL)
         .doc("0.3.0", "O(1)", "Type, revision, expiry and size of a key.", "key"),
     Spec::data(Id::StageBegin, "STAGE.BEGIN", 1, Family::Internal, Format(2), Cost::ByArguments)
-        .grow()
+        .write()
         .flags(Flags::INTERNAL)
         .routing(Routing::OwnGroup)
         .doc("0.2.0", "O(1)", "Begins a collection that has no key yet.", ""),
@@ -141,7 +141,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         .routing(Routing::OwnGroup)
         .doc("0.2.0", "O(1)", "Gives up a staged object.", "object"),
     Spec::data(Id::StageAppend, "STAGE.APPEND", 4, Family::Internal, Format(7), Cost::ByArguments)
-        .grow()
+        .write()
         .flags(Flags::INTERNAL)
         .routing(Routing::OwnGroup)
         .doc("0.7.0", "O(N)", "Adds a piece to a staged request.", "object number bytes"),
@@ -151,15 +151,15 @@ pub(super) const COMMANDS: &[Spec] = &[
         .routing(Routing::OwnGroup)
         .doc("0.7.0", "O(N)", "Applies a script's staged effects, and removes them.", "object"),
     Spec::data(Id::StageExec, "STAGE.EXEC", 2, Family::Internal, Format(7), Cost::ByElements)
-        .grow()
+        .write()
         .flags(Flags::INTERNAL.with(Flags::TRIED))
         .routing(Routing::OwnGroup)
         .doc("0.7.0", "O(N)", "Asks the leader to execute a staged transaction.", "object"),
-    Spec::data(Id::ClockOffset, "CLOCK.OFFSET", 3, Family::Internal, Format(7), Cost::ByArguments)
+    Spec::data(Id::ClockOffset, "CLOCK.OFFSET", 4, Family::Internal, Format(7), Cost::ByArguments)
         .write()
         .flags(Flags::INTERNAL)
         .routing(Routing::OwnGroup)
-        .doc("0.7.0", "O(1)", "Records a step of the wall clock.", "log-ms wall-ms"),
+        .doc("0.7.0", "O(1)", "Records a step of the wall clock.", "log-ms wall-ms hold-ms"),
     Spec::data(Id::AclPut, "ACL.PUT", 5, Family::Internal, Format(2), Cost::ByArguments)
         .write()
         .flags(Flags::INTERNAL)

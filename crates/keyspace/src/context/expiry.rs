@@ -160,8 +160,10 @@ impl Conditions {
 mod tests {
     use super::*;
 
-    const NOW: Now =
-        Now { log_ms: 1_700_000_000_000, offset: ClockOffset { log_ms: 0, wall_ms: 0 } };
+    const NOW: Now = Now {
+        log_ms: 1_700_000_000_000,
+        offset: ClockOffset { log_ms: 0, wall_ms: 0, hold_ms: 0 },
+    };
 
     fn time(text: &str, unit: Unit, origin: TimeBase) -> Time<'_> {
         Time { text: text.as_bytes(), unit, origin }

@@ -19,11 +19,11 @@ use crate::layout::codec::Decoder;
 use crate::layout::space::damaged;
 use crate::layout::system_space;
 
-const HOUR_MS: i64 = 60 * 60 * 1000;
+const HOUR: u64 = 60 * 60 * 1000;
 /// The offset is held for as long as the step, within these bounds. A wrong step that is undone
 /// meanwhile expires no key early.
-const HOLD_MS_MIN: i64 = HOUR_MS;
-const HOLD_MS_MAX: i64 = 24 * HOUR_MS;
+const HOLD_MS_MIN: u64 = HOUR;
+const HOLD_MS_MAX: u64 = 24 * HOUR;
 /// To converge, the log's time runs this many times as fast as the wall clock, or loses one in this
 /// many milliseconds.
 const RATE: i64 = 10;
@@ -36,6 +36,8 @@ pub struct ClockOffset {
     pub log_ms: u64,
     /// The wall clock.
     pub wall_ms: u64,
+    /// For how long after `wall_ms` the offset is held.
+    pub hold_ms: u64,
 }
 
 impl ClockOffset {
@@ -44,19 +46,33 @@ impl ClockOffset {
             return Ok(Self::default());
         };
         let mut decoder = Decoder::new(&stored);
-        let times = decoder.u64().zip(decoder.u64());
-        let (log_ms, wall_ms) = times.ok_or_else(|| damaged("clock offset"))?;
-        Ok(Self { log_ms, wall_ms })
+        let mut next = || decoder.u64().ok_or_else(|| damaged("clock offset"));
+        Ok(Self { log_ms: next()?, wall_ms: next()?, hold_ms: next()? })
     }
 
     pub(crate) fn encode(self) -> Vec<u8> {
-        [self.log_ms, self.wall_ms].map(u64::to_be_bytes).concat()
+        [self.log_ms, self.wall_ms, self.hold_ms].map(u64::to_be_bytes).concat()
+    }
+
+    /// Returns the offset after the wall clock has been stepped to `wall_ms` at the log's time
+    /// `log_ms`. A further step does not restart the hold, which would move distant deadlines by
+    /// much more than that step.
+    #[must_use]
+    pub fn stepped(self, log_ms: u64, wall_ms: u64) -> Self {
+        let before_ms = self.to_wall(log_ms);
+        let step_ms = wall_ms.abs_diff(before_ms);
+        let left_ms = if before_ms.abs_diff(log_ms) > step_ms {
+            self.hold().1.cast_unsigned().saturating_sub(before_ms)
+        } else {
+            HOLD_MS_MIN
+        };
+        Self { log_ms, wall_ms, hold_ms: step_ms.clamp(left_ms.min(HOLD_MS_MAX), HOLD_MS_MAX) }
     }
 
     /// Returns how far the wall clock is ahead, and the wall time at which the hold ends.
     fn hold(self) -> (i64, i64) {
         let ahead = signed(self.wall_ms) - signed(self.log_ms);
-        (ahead, signed(self.wall_ms).saturating_add(ahead.abs().clamp(HOLD_MS_MIN, HOLD_MS_MAX)))
+        (ahead, signed(self.wall_ms).saturating_add(signed(self.hold_ms)))
     }
 
     /// Returns the log's time at the wall time `wall_ms`. Zero stays zero, and any other time stays
@@ -104,10 +120,10 @@ mod tests {
     use super::*;
 
     const NOW: u64 = 1_800_000_000_000;
-    const HOUR: u64 = HOUR_MS.cast_unsigned();
+    const HOUR_MS: i64 = HOUR.cast_signed();
 
     fn after_step(ms: i64) -> ClockOffset {
-        ClockOffset { log_ms: NOW, wall_ms: NOW.saturating_add_signed(ms) }
+        ClockOffset::default().stepped(NOW, NOW.saturating_add_signed(ms))
     }
 
     #[test]
@@ -135,6 +151,22 @@ mod tests {
                 assert!(wall_ms - first <= 1, "step {step}: {wall_ms} became {first}");
                 assert_eq!(offset.to_log(first), log_ms, "step {step}, {wall_ms}");
                 assert!(offset.to_log(first - 1) < log_ms, "step {step}, {wall_ms}");
+            }
+        }
+    }
+
+    #[test]
+    fn a_small_second_step_moves_no_deadline_by_much_more_than_that_step() {
+        for (first, after_minutes) in [(8, 6 * 60), (8, 8 * 60 + 20), (-2, 60), (-2, 6 * 60)] {
+            let before = after_step(first * HOUR_MS);
+            let wall_ms = before.wall_ms + after_minutes * 60_000;
+            for step_ms in [2_000, -2_000] {
+                let after =
+                    before.stepped(before.to_log(wall_ms), wall_ms.saturating_add_signed(step_ms));
+                for deadline_ms in (0..48).map(|hours| wall_ms + hours * HOUR) {
+                    let moved_ms = after.to_wall(before.to_log(deadline_ms)).abs_diff(deadline_ms);
+                    assert!(moved_ms <= 5_000, "{first} h, {after_minutes} min: {moved_ms} ms");
+                }
             }
         }
     }

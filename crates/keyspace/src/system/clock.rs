@@ -8,10 +8,10 @@ use crate::context::stop::Outcome;
 use crate::layout::clock_offset::ClockOffset;
 use crate::layout::system_space;
 
-/// CLOCK.OFFSET log-ms wall-ms.
+/// CLOCK.OFFSET log-ms wall-ms hold-ms.
 pub(crate) fn set_offset(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
     let time = |at| number::parse_u64(args.at(at)).ok_or_else(Reply::not_an_integer);
-    let offset = ClockOffset { log_ms: time(1)?, wall_ms: time(2)? };
+    let offset = ClockOffset { log_ms: time(1)?, wall_ms: time(2)?, hold_ms: time(3)? };
     on.store.put_copy(system_space::clock_offset_key().as_slice(), &offset.encode())?;
     on.store.system.databases.change_unstored().clock_offset = offset;
     Ok(Reply::Ok)

@@ -285,14 +285,15 @@ impl Proposer<'_> {
     /// Proposes `offset` before any further write, whose absolute times depend on the offset.
     /// Returns false if the log has rejected the entry.
     fn propose_offset(&mut self, offset: ClockOffset) -> bool {
-        let [log_ms, wall_ms] = [offset.log_ms, offset.wall_ms].map(|ms| ms.to_string());
+        let [log_ms, wall_ms, hold_ms] =
+            [offset.log_ms, offset.wall_ms, offset.hold_ms].map(|ms| ms.to_string());
         let mut entry = Vec::new();
         entry::put_header(&mut entry);
         own_rights(self.on).put(&mut entry);
         entry::put_internal(
             &mut entry,
             CommandId::ClockOffset,
-            &[log_ms.as_ref(), wall_ms.as_ref()],
+            &[log_ms.as_ref(), wall_ms.as_ref(), hold_ms.as_ref()],
         );
         entry::seal(&mut entry, offset.log_ms, 0);
         let is_proposed = self.on.group.as_mut().is_some_and(|it| it.propose(entry).is_ok());

@@ -140,7 +140,7 @@ impl TimestampClock {
             && self.near?.confirms(wall_ms, clock.boottime());
         // After a step has been undone, the rest of the difference is mere drift.
         let wall_ms = if wall_ms.abs_diff(log_ms) <= STEP_MS { log_ms } else { wall_ms };
-        is_stepped.then_some(ClockOffset { log_ms, wall_ms })
+        is_stepped.then(|| self.offset.stepped(log_ms, wall_ms))
     }
 
     /// Continues from the result of [`TimestampClock::step`], which has been proposed.
@@ -164,11 +164,15 @@ impl TimestampClock {
 }
 
 /// Guesses whether a reboot has undone the recorded step, from the wall clock and its conversion to
-/// the log's time. In doubt, the earlier time wins, because the later one could expire all keys.
+/// the log's time. An undone backward step looks like an outage as long as the step. It is assumed
+/// only if the step is large, and the clock continues soon after the log's last timestamp.
 fn is_undone(highest_ms: u64, wall_ms: u64, converted_ms: u64) -> bool {
     const DOWNTIME_MS_MAX: u64 = 24 * 60 * 60 * 1000;
+    const REBOOT_MS_MAX: u64 = 10 * 60 * 1000;
     if converted_ms > wall_ms {
-        wall_ms + STEP_MS >= highest_ms || converted_ms > highest_ms + DOWNTIME_MS_MAX
+        let continues = (highest_ms..highest_ms + REBOOT_MS_MAX).contains(&(wall_ms + STEP_MS));
+        (continues && converted_ms > wall_ms + 2 * REBOOT_MS_MAX)
+            || converted_ms > highest_ms + DOWNTIME_MS_MAX
     } else {
         converted_ms + STEP_MS < highest_ms
     }
@@ -334,7 +338,7 @@ mod tests {
     #[test]
     fn a_new_leader_continues_with_the_offset_unless_the_step_has_been_undone() {
         for wall_ms in [START_MS - 900 * HOUR_MS, START_MS + 8 * HOUR_MS] {
-            let offset = ClockOffset { log_ms: START_MS, wall_ms };
+            let offset = ClockOffset::default().stepped(START_MS, wall_ms);
             for (restarted_ms, is_undone) in [(wall_ms, false), (START_MS, true)] {
                 let manual_clock = ManualClock::default();
                 let mut timestamps = TimestampClock::default();
@@ -352,10 +356,24 @@ mod tests {
     }
 
     #[test]
+    fn a_restart_after_more_idle_time_than_a_backward_step_keeps_the_offset() {
+        for (step_ms, idle_ms) in
+            [(20_000, 21_000), (20_000, 60_000), (HOUR_MS / 2, HOUR_MS * 3 / 4)]
+        {
+            let offset = ClockOffset::default().stepped(START_MS, START_MS - step_ms);
+            let (manual_clock, mut timestamps) =
+                (ManualClock::default(), TimestampClock::default());
+            set(&manual_clock, 0, offset.wall_ms + idle_ms);
+            timestamps.lead_from(START_MS, offset, &manual_clock);
+            assert_eq!(timestamps.now_ms(&manual_clock), START_MS + idle_ms, "{step_ms} ms");
+        }
+    }
+
+    #[test]
     fn a_follower_that_has_seen_a_step_leads_without_a_jump_however_long_the_log_was_idle() {
         for step_ms in [-20_000, 20_000, -7_200_000, 7_200_000] {
             let wall_ms = START_MS.saturating_add_signed(step_ms);
-            let recorded = ClockOffset { log_ms: START_MS, wall_ms };
+            let recorded = ClockOffset::default().stepped(START_MS, wall_ms);
             for (offset, idle_ms) in
                 [(ClockOffset::default(), 2_000), (recorded, 30_000), (recorded, 600_000)]
             {
