@@ -41,7 +41,7 @@ def many_clients_that_wait(t: Trial, size: int) -> None:
     block(t, pieces(size, 32 * KIB))
 
 
-@stated.WORKERS.case(None, single=True, flags=stated.LARGE_NODE, shards=NEVER)
+@stated.WORKERS.case(None, flags=stated.LARGE_NODE, shards=NEVER)
 def the_workers_of_a_large_application(t: Trial, size: int) -> None:
     need_files(size)
     queues, links = [f"shop:queue:background_task_{number}" for number in range(270)], [t.resp() for _ in range(size)]

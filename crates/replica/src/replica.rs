@@ -298,7 +298,7 @@ impl Replica {
     /// Ends an event loop iteration. Returns true if its budget was used up, so work may remain.
     /// `besides` returns the node's own work, which is added to the total for the observer.
     pub fn end_turn(&mut self, besides: impl FnOnce() -> WorkDone) -> bool {
-        let was_spent = self.is_turn_spent();
+        let was_spent = self.tickets().catch_up() || self.is_turn_spent();
         self.local.note_spent();
         let mut spent = std::mem::take(&mut self.local.spent_before_swap);
         if let Some(observer) = &self.local.observer {
@@ -309,7 +309,7 @@ impl Replica {
         was_spent
     }
 
-    /// True while scripts' messages wait for their entry, which this node has proposed.
+    /// True while scripts of this node's clients may have messages that wait for their entry.
     pub fn has_unpublished(&self) -> bool {
         self.writes.in_flight.has_messages()
     }

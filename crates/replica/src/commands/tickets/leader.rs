@@ -10,6 +10,9 @@ use super::queue::BlockedCommandQueue;
 use crate::context::local::ReplicaContext;
 use crate::encoding::frames::tickets::{BlockedCommandMessage, RegistrationEpoch};
 
+/// A worker thread frees the index of more blocked commands than this.
+const FREED_ON_LOOP_MAX: usize = 64;
+
 /// Decodes a list of blocked commands, each preceded by its ID: `(ticket | command)*`.
 fn read_tickets(tickets: Bytes) -> Result<Vec<(u64, Bytes)>, DecodeError> {
     let mut reader = WireReader::new(tickets);
@@ -28,6 +31,11 @@ impl BlockedCommands<'_> {
         let (term, index) = (group.term(), group.last().0);
         let epoch = queue.begin_epoch(node, term, self.on.machine.keyspace_mut());
         self.say_about(node, index, BlockedCommandMessage::Call { epoch, index });
+    }
+
+    /// See [`BlockedCommandQueue::catch_up`]. Call this once per event loop iteration.
+    pub(crate) fn catch_up(&mut self) -> bool {
+        self.queue.as_mut().is_some_and(|queue| queue.catch_up(self.on.machine.keyspace_mut()))
     }
 
     /// Asks all members to register their blocked commands, because a new leader's queue is empty.
@@ -105,7 +113,12 @@ impl BlockedClients {
                 self.unregister(*ticket);
             }
         }
+        let entering = queue.entering.iter().filter(|(_, (node, _))| *node == on.node);
+        entering.for_each(|(ticket, _)| self.unregister(*ticket));
         queue.close(on.machine.keyspace_mut());
+        if queue.waiting.tickets.len() > FREED_ON_LOOP_MAX {
+            on.free(Box::new(queue.waiting));
+        }
     }
 }
 

@@ -12,7 +12,7 @@ use crate::commands::tickets::probes::LivenessProbes;
 use crate::commands::tickets::waiting::{
     AwaitedKey, BlockedCommand, BlockedCommandIndex, RetryState,
 };
-use crate::encoding::entry::{self, EntryDecodeError, WorkEstimate};
+use crate::encoding::entry::{self, Command, EntryDecodeError, PartDecoder, WorkEstimate};
 use crate::encoding::frames::tickets::RegistrationEpoch;
 
 /// The most attempts (retries of blocked commands) in one log entry.
@@ -23,6 +23,10 @@ pub(crate) const ATTEMPTS_MAX: usize = 4 * 1024;
 pub(crate) fn is_enough(attempts: WorkEstimate) -> bool {
     attempts.bytes >= ENTRY_BYTES_TARGET || attempts.is_enough()
 }
+
+/// The number of keys that one event loop iteration adds to the index or removes from it.
+/// Thousands of workers on hundreds of queues can arrive together, for example after an election.
+pub(super) const ITERATION_KEYS: usize = 16 * 1024;
 
 /// Pending stream entries become idle without a write, so the leader polls the consumer groups at
 /// which clients wait: every `IDLE_CHECK_MS`, and at most `IDLE_CHECKS_MAX` groups in one tick.
@@ -54,6 +58,12 @@ pub(crate) struct BlockedCommandQueue {
     /// The registered blocked commands. Copied on write while a worker thread shares them to
     /// execute an entry speculatively.
     pub(crate) waiting: Arc<BlockedCommandIndex>,
+    /// The node and the encoding of each command that a later iteration adds to `waiting`.
+    pub(super) entering: BTreeMap<u64, (NodeId, Vec<u8>)>,
+    /// The removed commands whose keys a later iteration removes from `waiting`.
+    leaving: Vec<(u64, Arc<[AwaitedKey]>)>,
+    /// The keys that this iteration has added or removed.
+    spent_keys: usize,
     /// The keys at which commands are blocked, and that must be checked for new elements.
     pub(super) stirred: BTreeSet<AwaitedKey>,
     /// The keys at which commands wait for idle pending stream entries, and when to poll each next.
@@ -82,6 +92,14 @@ pub(crate) struct BlockedCommandQueue {
     pub(super) probes: LivenessProbes,
 }
 
+/// Decodes a blocked command, and determines what it waits for.
+fn decode(part: &[u8]) -> Result<(PartDecoder<'_>, Command, BlockedOn), EntryDecodeError> {
+    let (parts, command) = entry::check_waiting(part)?;
+    let blocked_on = blocked_on(command.spec, parts.args(&command));
+    let blocked_on = blocked_on.ok_or_else(|| parts.wrong("nothing to wait for"))?;
+    Ok((parts, command, blocked_on))
+}
+
 impl BlockedCommandQueue {
     /// Drops the blocked commands of `node`, and returns the epoch under which the node must
     /// register them again.
@@ -108,6 +126,7 @@ impl BlockedCommandQueue {
     pub(crate) fn forget_node(&mut self, node: NodeId, keyspace: &mut Keyspace) {
         self.epochs.remove(&node);
         self.probes.forget_node(node);
+        self.entering.retain(|_, (of, _)| *of != node);
         let of_node = self.waiting.tickets.iter().filter(|(_, ticket)| ticket.node == node);
         for ticket in of_node.map(|(ticket, _)| *ticket).collect::<Vec<_>>() {
             self.leave(ticket, keyspace);
@@ -128,10 +147,26 @@ impl BlockedCommandQueue {
     }
 
     /// Stops watching all keys, because this node has lost leadership.
-    pub(crate) fn close(mut self, keyspace: &mut Keyspace) {
-        for ticket in self.waiting.tickets.keys().copied().collect::<Vec<_>>() {
-            self.leave(ticket, keyspace);
+    pub(crate) fn close(&self, keyspace: &mut Keyspace) {
+        self.waiting.places.keys().for_each(|((db, key), _)| keyspace.unlisten(*db, key));
+    }
+
+    /// Continues with the commands for which earlier iterations had no time. Returns true if there
+    /// were any.
+    pub(crate) fn catch_up(&mut self, keyspace: &mut Keyspace) -> bool {
+        let is_behind = !self.leaving.is_empty() || !self.entering.is_empty();
+        self.spent_keys = 0;
+        while self.spent_keys < ITERATION_KEYS {
+            // Removals come first, because a command can return under the same ID.
+            if let Some((ticket, keys)) = self.leaving.pop() {
+                self.remove_keys(ticket, &keys, keyspace);
+            } else if let Some((ticket, (node, part))) = self.entering.pop_first() {
+                self.add(ticket, node, &part, keyspace).expect("`enter` has checked the command");
+            } else {
+                break;
+            }
         }
+        is_behind
     }
 
     /// Adds the blocked command `part` of a client of `node`, and starts watching its keys.
@@ -142,19 +177,36 @@ impl BlockedCommandQueue {
         part: &[u8],
         keyspace: &mut Keyspace,
     ) -> Result<(), EntryDecodeError> {
-        let (parts, command) = entry::check_waiting(part)?;
-        let args = parts.args(&command);
-        let blocked_on =
-            blocked_on(command.spec, args).ok_or_else(|| parts.wrong("nothing to wait for"))?;
-        let BlockedOn { kind, most, .. } = blocked_on;
-        let place = |at| ((command.db, args.at(at).into()), kind.clone());
-        let keys: Vec<AwaitedKey> = awaited_keys(command.spec, args).map(place).collect();
         self.leave(ticket, keyspace);
+        if self.spent_keys < ITERATION_KEYS {
+            return self.add(ticket, node, part, keyspace);
+        }
+        decode(part)?;
+        self.entering.insert(ticket, (node, part.to_vec()));
+        Ok(())
+    }
+
+    fn add(
+        &mut self,
+        ticket: u64,
+        node: NodeId,
+        part: &[u8],
+        keyspace: &mut Keyspace,
+    ) -> Result<(), EntryDecodeError> {
+        let (parts, command, BlockedOn { kind, most, .. }) = decode(part)?;
+        let args = parts.args(&command);
+        let place = |at| ((command.db, args.at(at).into()), kind.clone());
+        let keys: Arc<[AwaitedKey]> = awaited_keys(command.spec, args).map(place).collect();
+        self.spent_keys += keys.len();
         let waiting = Arc::make_mut(&mut self.waiting);
-        for place in &keys {
-            let ((db, key), _) = place;
-            keyspace.listen(*db, key);
-            waiting.places.entry(place.clone()).or_default().insert(ticket);
+        for place in &*keys {
+            if let Some(tickets) = waiting.places.get_mut(place) {
+                tickets.insert(ticket);
+            } else {
+                let ((db, key), _) = place;
+                keyspace.listen(*db, key);
+                waiting.places.insert(place.clone(), BTreeSet::from([ticket]));
+            }
             if matches!(kind, AwaitedKind::EntriesOrIdle(..)) {
                 self.idle_checks.entry(place.clone()).or_default();
             }
@@ -177,22 +229,33 @@ impl BlockedCommandQueue {
 
     /// Removes a blocked command from the queue, and stops watching its keys.
     pub(crate) fn leave(&mut self, ticket: u64, keyspace: &mut Keyspace) {
-        let BlockedCommandIndex { tickets, places, .. } = Arc::make_mut(&mut self.waiting);
+        self.entering.remove(&ticket);
+        let tickets = &mut Arc::make_mut(&mut self.waiting).tickets;
         let Some(BlockedCommand { keys, .. }) = tickets.remove(&ticket) else { return };
         self.ready.remove(&ticket);
         self.probes.forget(ticket);
+        if self.spent_keys < ITERATION_KEYS {
+            self.remove_keys(ticket, &keys, keyspace);
+        } else {
+            self.leaving.push((ticket, keys));
+        }
+    }
+
+    fn remove_keys(&mut self, ticket: u64, keys: &[AwaitedKey], keyspace: &mut Keyspace) {
+        self.spent_keys += keys.len();
+        let places = &mut Arc::make_mut(&mut self.waiting).places;
         for place in keys {
-            keyspace.unlisten(place.0.0, &place.0.1);
-            let Some(waiting) = places.get_mut(&place) else { continue };
+            let Some(waiting) = places.get_mut(place) else { continue };
             waiting.remove(&ticket);
             if waiting.is_empty() {
-                places.remove(&place);
-                self.stirred.remove(&place);
-                self.idle_checks.remove(&place);
+                keyspace.unlisten(place.0.0, &place.0.1);
+                places.remove(place);
+                self.stirred.remove(place);
+                self.idle_checks.remove(place);
             } else {
                 // Another client may now receive the element that the removed command would have
                 // popped.
-                self.stirred.insert(place);
+                self.stirred.insert(place.clone());
             }
         }
     }

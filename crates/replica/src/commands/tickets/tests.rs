@@ -5,7 +5,7 @@ use quorate_consensus::Term;
 use quorate_engine::MemoryEngine;
 use quorate_keyspace::{EntryContext, Keyspace};
 
-use super::queue::{ATTEMPTS_MAX, BlockedCommandQueue};
+use super::queue::{ATTEMPTS_MAX, BlockedCommandQueue, ITERATION_KEYS};
 use super::*;
 use crate::encoding::entry::{self, Part};
 
@@ -155,4 +155,32 @@ fn nothing_is_tried_for_a_node_that_is_lost_until_it_hands_in_anew() {
     play.ends(11, false);
     play.wait(10, NODE, "BLPOP q 0");
     assert_eq!(play.tried(), [10, 11]);
+}
+
+#[test]
+fn workers_on_many_queues_enter_and_leave_over_several_iterations_in_their_order() {
+    let mut fixture = QueueFixture::new();
+    let queues = Vec::from_iter((0..1024).map(|number| format!("q{number}"))).join(" ");
+    let per_iteration = (ITERATION_KEYS / 1024) as u64;
+    let enter_all = |fixture: &mut QueueFixture| {
+        (0..3 * per_iteration).for_each(|it| fixture.wait(it, NODE, &format!("BLPOP {queues} 0")));
+    };
+    let iterations = |QueueFixture { queue, keyspace }: &mut QueueFixture| {
+        std::iter::from_fn(|| queue.catch_up(keyspace).then_some(())).count()
+    };
+    enter_all(&mut fixture);
+    fixture.queue.leave(2 * per_iteration, &mut fixture.keyspace);
+    assert_eq!(iterations(&mut fixture), 2);
+
+    // The node registers its commands again while their keys are still being removed.
+    fixture.queue.forget_node(NODE, &mut fixture.keyspace);
+    enter_all(&mut fixture);
+    fixture.queue.leave(1, &mut fixture.keyspace);
+    assert_eq!(iterations(&mut fixture), 5);
+    fixture.apply("RPUSH q7 a b c");
+    assert_eq!(fixture.tried(), [0, 2, 3]);
+
+    fixture.queue.forget_node(NODE, &mut fixture.keyspace);
+    assert_eq!(iterations(&mut fixture), 2);
+    assert!(fixture.queue.waiting.places.is_empty() && !fixture.keyspace.listens_to(b"q7"));
 }

@@ -1,6 +1,7 @@
 //! Indexes the blocked commands that are registered with the leader, by ID (ticket) and by key.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use quorate_consensus::NodeId;
 use quorate_keyspace::{AwaitedKind, DbKey};
@@ -33,7 +34,7 @@ pub(super) enum RetryState {
 pub(crate) struct BlockedCommand {
     pub(super) node: NodeId,
     pub(crate) part: Vec<u8>,
-    pub(super) keys: Vec<AwaitedKey>,
+    pub(super) keys: Arc<[AwaitedKey]>,
     /// The maximum number of elements that the command pops.
     pub(crate) most: u64,
     pub(super) turn: RetryState,
@@ -58,7 +59,8 @@ impl BlockedCommand {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct BlockedCommandIndex {
     pub(super) tickets: BTreeMap<u64, BlockedCommand>,
-    /// The IDs of the commands that are blocked on each key, oldest first.
+    /// The IDs of the commands that are blocked on each key, oldest first. An ID can outlast its
+    /// command by a few event loop iterations.
     pub(crate) places: BTreeMap<AwaitedKey, BTreeSet<u64>>,
     /// The unreachable or lagging nodes, whose blocked commands are not retried for now.
     pub(super) silent: Vec<NodeId>,
