@@ -146,3 +146,34 @@ fn a_script_that_exceeds_a_lua_limit_changes_nothing() {
         assert_eq!(cluster.ask::<u64>(0, &["LLEN", "jobs"]), 1, "{work}");
     }
 }
+
+#[test]
+fn a_full_cache_evicts_for_a_script_that_writes_more_than_an_entry() {
+    let cluster = Cluster::with_flags(1, &["--max-memory", "128mb"]);
+    cluster.tell(0, &["CONFIG", "SET", "maxmemory-policy", "allkeys-lru"]);
+    let script = "for i = 1, ARGV[2] do redis.call('set', ARGV[1] .. i, ('x'):rep(2^20)) end";
+    for (prefix, mib) in [("a", "40"), ("b", "40"), ("c", "40"), ("large", "60")] {
+        cluster.tell(0, &["EVAL", script, "0", prefix, mib]);
+    }
+    until("older keys are evicted", LONG, || {
+        let keys: u64 = cluster.ask(0, &["DBSIZE"]);
+        if keys < 128 { Ok(()) } else { Err(format!("{keys} keys")) }
+    });
+}
+
+#[test]
+fn a_full_store_commits_a_transaction_of_more_deletions_than_an_entry_takes() {
+    let cluster = Cluster::of(3);
+    let node = cluster.followers()[0];
+    let fill = "for i = 1, 70000 do redis.call('set', i, ('x'):rep(300)) end";
+    cluster.tell(node, &["EVAL", fill, "0"]);
+    (0..3).for_each(|node| cluster.tell(node, &["CONFIG", "SET", "maxmemory", "16mb"]));
+    let mut client = connect(cluster.addr(node)).unwrap();
+    until("the store is full", LONG, || {
+        command(&["SET", "1", "v"]).exec(&mut client).err().ok_or("SET succeeds".to_owned())
+    });
+    let mut deletions = redis::pipe();
+    (1..=70_000).for_each(|key| _ = deletions.del(key));
+    let deleted: Vec<u64> = deletions.atomic().query(&mut client).unwrap();
+    assert_eq!(deleted.iter().sum::<u64>(), 70_000);
+}

@@ -146,3 +146,26 @@ fn a_subscriber_that_does_not_read_is_cut_off_and_the_others_hear_everything() {
     cluster.tell(0, &["PUBLISH", "news", "the end"]);
     assert_eq!(hear(&mut quick), "the end");
 }
+
+#[test]
+fn messages_of_one_connection_stay_in_order_when_scripts_publish_some_of_them() {
+    let cluster = Cluster::of(3);
+    let numbers = Vec::from_iter((0..40).map(|number| number.to_string()));
+    let mut pipeline = redis::pipe();
+    for pair in numbers.chunks(2) {
+        pipeline.add_command(command(&[
+            "EVAL",
+            "redis.call('publish', 'c', ARGV[1])",
+            "0",
+            &pair[0],
+        ]));
+        pipeline.add_command(command(&["PUBLISH", "c", &pair[1]]));
+    }
+    let mut listeners = [0, 1, 2].map(|node| listen(&cluster, node, "c"));
+    for node in 0..3 {
+        pipeline.exec(&mut connect(cluster.addr(node)).unwrap()).unwrap();
+        for listener in &mut listeners {
+            assert_eq!(Vec::from_iter(numbers.iter().map(|_| hear(listener))), numbers, "{node}");
+        }
+    }
+}

@@ -145,6 +145,8 @@ pub(crate) struct ReplyQueue {
     /// The connection discards that input for a while before it closes, so that no TCP reset
     /// destroys the last replies.
     pub(crate) has_last_words: bool,
+    /// A message may still wait in `slots`, and a script must not overtake that message.
+    pub(crate) is_publishing: bool,
     pub(crate) buffers: BufferAccounting,
 }
 
@@ -155,6 +157,7 @@ impl ReplyQueue {
             output: OutputBuffer::new(Rc::clone(&server)),
             is_deaf: false,
             has_last_words: false,
+            is_publishing: false,
             server,
             protocol: Protocol::Resp2,
             slots: VecDeque::new(),
@@ -410,6 +413,7 @@ impl ReplyQueue {
     /// Queues a message, to be published when all earlier commands are answered.
     pub(crate) fn hold_message(&mut self, of: CommandStatsIndex, message: Message, muted: bool) {
         self.slot_bytes += message.weight();
+        self.is_publishing = true;
         self.slots.push_back(ReplySlot::Message(Box::new((of, message, muted))));
         self.weigh();
     }

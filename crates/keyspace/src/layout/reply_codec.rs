@@ -109,12 +109,21 @@ fn put_items(
 
 /// Decodes a reply that fills all of `bytes`. `None` if [`encode`] can't have written them.
 pub fn decode(bytes: &[u8]) -> Option<Reply> {
+    decode_within(bytes, None)
+}
+
+/// Like [`decode`]. If `bytes` lie within an `owner`, the reply's strings share that buffer.
+pub fn decode_within(bytes: &[u8], owner: Option<&Bytes>) -> Option<Reply> {
     let mut decoder = Decoder::new(bytes);
-    let reply = decode_nested(&mut decoder, LEVELS_MAX)?;
+    let reply = decode_nested(&mut decoder, owner, LEVELS_MAX)?;
     decoder.is_empty().then_some(reply)
 }
 
-fn decode_nested(decoder: &mut Decoder<'_>, nesting: usize) -> Option<Reply> {
+fn decode_nested(
+    decoder: &mut Decoder<'_>,
+    owner: Option<&Bytes>,
+    nesting: usize,
+) -> Option<Reply> {
     let nesting = nesting.checked_sub(1)?;
     let reply = match decoder.u8()? {
         OK => Reply::Ok,
@@ -124,19 +133,20 @@ fn decode_nested(decoder: &mut Decoder<'_>, nesting: usize) -> Option<Reply> {
             Reply::error(code, text(decoder)?)
         }
         INT => Reply::Int(decoder.u64()?.cast_signed()),
+        BULK if let Some(owner) = owner => Reply::Bulk(owner.slice_ref(decoder.slice()?)),
         BULK => Reply::bulk(decoder.slice()?),
         NIL => Reply::Nil,
         NIL_ARRAY => Reply::NilArray,
-        ARRAY => Reply::Array(items(decoder, 1, nesting)?),
+        ARRAY => Reply::Array(items(decoder, owner, 1, nesting)?),
         MAP => {
             let mut pairs = Vec::new();
-            let mut flat = items(decoder, 2, nesting)?.into_iter();
+            let mut flat = items(decoder, owner, 2, nesting)?.into_iter();
             while let (Some(key), Some(value)) = (flat.next(), flat.next()) {
                 pairs.push((key, value));
             }
             Reply::Map(pairs)
         }
-        SET => Reply::Set(items(decoder, 1, nesting)?),
+        SET => Reply::Set(items(decoder, owner, 1, nesting)?),
         DOUBLE => Reply::Double(f64::from_bits(decoder.u64()?)),
         BOOL => Reply::Bool(match decoder.u8()? {
             0 => false,
@@ -152,10 +162,15 @@ fn decode_nested(decoder: &mut Decoder<'_>, nesting: usize) -> Option<Reply> {
     Some(reply)
 }
 
-fn items(decoder: &mut Decoder<'_>, each: u64, nesting: usize) -> Option<Vec<Reply>> {
+fn items(
+    decoder: &mut Decoder<'_>,
+    owner: Option<&Bytes>,
+    each: u64,
+    nesting: usize,
+) -> Option<Vec<Reply>> {
     // The count is not trusted, so no memory is reserved for it: each element must really be there.
     let count = u64::from(decoder.u32()?) * each;
-    (0..count).map(|_| decode_nested(decoder, nesting)).collect()
+    (0..count).map(|_| decode_nested(decoder, owner, nesting)).collect()
 }
 
 fn text(decoder: &mut Decoder<'_>) -> Option<Cow<'static, str>> {

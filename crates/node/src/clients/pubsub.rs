@@ -85,7 +85,7 @@ impl Hub {
         }
     }
 
-    /// Publishes a message from a Lua script that ran on this node to the subscribers of all nodes.
+    /// Publishes a message from a Lua script of this node's client to the subscribers of all nodes.
     pub(crate) fn broadcast(&self, replica: &Replica, message: Message) {
         if let Some(root) = &self.0.borrow().root {
             return root.enqueue(message);

@@ -14,6 +14,7 @@
 //! 8  ACL version  revision                                     (permissions of the next part)
 //! 9  scope        first u16 LE | last u16 LE                   (slots that the next part needs)
 //! 10 housekeep    expire max | clear max | index max | is full (also updates search indexes)
+//! 11 tried        reply | messages | calls | { command } ...   (the client's node publishes)
 //! ```
 //!
 //! Numbers without a width are varints, and byte strings are prefixed with their length. A command
@@ -29,13 +30,17 @@ use quorate_api::command::{Flags, by_id};
 use quorate_api::limits::{
     ARGS_MAX, DATABASES, ENTRY_COMMANDS_MAX, TRANSACTION_COMMANDS_MAX, WATCHES_MAX,
 };
-use quorate_api::{Args, Call, CommandId, OwnedArgs, Reply, Span, Spec, Transaction, Watch};
+use quorate_api::{
+    Args, Call, CommandId, Message, OwnedArgs, Reply, Span, Spec, Transaction, Watch,
+};
 use quorate_consensus::NodeId;
-use quorate_consensus::codec::{put_bytes, put_varint};
+use quorate_consensus::codec::{DecodeError, WireReader, put_bytes, put_varint};
 use quorate_keyspace::IndexingLimits;
 use quorate_keyspace::keyspace::EXPECTED_MAX;
 
 use quorate_keyspace::{UpcomingCommand, reply_codec};
+
+use super::frames::{put_topic, read_topic};
 
 pub(crate) use conditions::AclPreconditions;
 pub(crate) use cost::{ApplyDurationClass, LONG_ARGS, WorkEstimate, cost, is_long, mark};
@@ -62,6 +67,9 @@ const ATTEMPT: u8 = 7;
 const ACL_VERSION: u8 = 8;
 const SCOPE: u8 = 9;
 const HOUSEKEEP_INDEXES: u8 = 10;
+const TRIED_MESSAGES: u8 = 11;
+/// The first cluster format in which an entry can carry a script's messages.
+pub(crate) const MESSAGES_FORMAT: u64 = 7;
 
 /// The bytes are not an entry of this version: the replica can't apply it and must stop.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -85,12 +93,48 @@ pub(crate) fn put_internal(out: &mut Vec<u8>, id: CommandId, rest: &[&[u8]]) {
     assert!(fits, "an entry is far smaller than 4 GiB");
 }
 
-/// Appends the result of a script: its `reply`, encoded by [`quorate_keyspace::reply_codec`], and
-/// its `count` write commands in `calls`, each encoded by [`put_call`] or [`put_words`].
-pub(crate) fn put_tried(out: &mut Vec<u8>, reply: &[u8], count: usize, calls: &[u8]) {
+/// Appends the result of a script: its `reply`, encoded by [`quorate_keyspace::reply_codec`], the
+/// `messages` that the client's node must publish, and its `count` write commands in `calls`, each
+/// encoded by [`put_call`] or [`put_words`].
+pub(crate) fn put_tried(
+    out: &mut Vec<u8>,
+    reply: &[u8],
+    messages: &[Message],
+    (count, calls): (usize, &[u8]),
+) {
     out.reserve(reply.len() + calls.len() + 16);
-    out.push(TRIED);
-    put_bytes(out, reply);
+    put_before_reply(out, reply.len(), messages);
+    out.extend_from_slice(reply);
+    put_after_reply(out, messages, (count, calls));
+}
+
+/// Like [`put_tried`], but builds the part in the buffer of a large `reply`.
+pub(crate) fn into_tried(
+    mut reply: Vec<u8>,
+    messages: &[Message],
+    calls: (usize, &[u8]),
+) -> Vec<u8> {
+    let mut before = Vec::new();
+    put_before_reply(&mut before, reply.len(), messages);
+    reply.splice(..0, before);
+    put_after_reply(&mut reply, messages, calls);
+    reply
+}
+
+fn put_before_reply(out: &mut Vec<u8>, reply_bytes: usize, messages: &[Message]) {
+    out.push(if messages.is_empty() { TRIED } else { TRIED_MESSAGES });
+    put_varint(out, reply_bytes as u64);
+}
+
+fn put_after_reply(out: &mut Vec<u8>, messages: &[Message], (count, calls): (usize, &[u8])) {
+    if !messages.is_empty() {
+        let mut encoded = Vec::new();
+        for Message { topic, payload } in messages {
+            put_topic(&mut encoded, topic);
+            put_bytes(&mut encoded, payload);
+        }
+        put_bytes(out, &encoded);
+    }
     put_varint(out, count as u64);
     out.extend_from_slice(calls);
 }
@@ -258,7 +302,7 @@ pub(crate) enum Part {
     Once { client: Span, sequence: u64, fingerprint: u64 },
     Origin { node: NodeId, forward: u64, parts: u64 },
     Housekeep(CleanupLimits),
-    Tried { reply: Span, commands: Vec<Command> },
+    Tried { reply: Span, messages: Option<Span>, commands: Vec<Command> },
     Attempt { ticket: u64, command: Command },
 }
 
@@ -528,9 +572,11 @@ impl<'a> PartDecoder<'a> {
                     _ => self.indexing()?,
                 },
             }),
-            TRIED => {
-                Part::Tried { reply: self.span()?, commands: self.commands(ENTRY_COMMANDS_MAX)? }
-            }
+            tag @ (TRIED | TRIED_MESSAGES) => Part::Tried {
+                reply: self.span()?,
+                messages: (tag == TRIED_MESSAGES).then(|| self.span()).transpose()?,
+                commands: self.commands(ENTRY_COMMANDS_MAX)?,
+            },
             ATTEMPT => Part::Attempt { ticket: self.varint()?, command: self.command()? },
             _ => return Err(self.wrong("unknown part")),
         };
@@ -583,8 +629,23 @@ impl<'a> PartDecoder<'a> {
     }
 
     /// Decodes the script reply that is logged in a [`Part::Tried`].
-    pub(crate) fn reply(&self, reply: Span) -> Result<Reply, EntryDecodeError> {
-        reply_codec::decode(self.slice(reply)).ok_or_else(|| self.wrong("reply"))
+    /// The reply shares the buffer `owner`, which must hold the decoder's bytes.
+    pub(crate) fn reply(
+        &self,
+        reply: Span,
+        owner: Option<&bytes::Bytes>,
+    ) -> Result<Reply, EntryDecodeError> {
+        reply_codec::decode_within(self.slice(reply), owner).ok_or_else(|| self.wrong("reply"))
+    }
+
+    /// Decodes the messages that are logged in a [`Part::Tried`].
+    pub(crate) fn messages(&self, messages: Span) -> Result<Vec<Message>, EntryDecodeError> {
+        let mut reader = WireReader::new(bytes::Bytes::copy_from_slice(self.slice(messages)));
+        let read =
+            |it: &mut WireReader| Ok(Message { topic: read_topic(it)?, payload: it.bytes()? });
+        std::iter::from_fn(|| (reader.left() > 0).then(|| read(&mut reader)))
+            .collect::<Result<_, DecodeError>>()
+            .map_err(|_| self.wrong("messages"))
     }
 }
 

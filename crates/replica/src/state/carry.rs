@@ -1,8 +1,9 @@
 //! Executes the commands of an entry on a keyspace, either for the state machine or speculatively
 //! on the leader.
 
+use bytes::Bytes;
 use quorate_api::command::Flags;
-use quorate_api::{CommandId, Reply, Watch};
+use quorate_api::{CommandId, Message, Reply, Span, Watch};
 use quorate_consensus::planted::{self, PlantedBug};
 use quorate_engine::EngineError;
 use quorate_keyspace::{Keyspace, WatchRef};
@@ -29,18 +30,22 @@ pub(crate) fn once<E: From<EngineError>>(
     Ok(reply)
 }
 
-/// Applies the commands of one request of an entry, and returns the request's reply.
+/// Applies the commands of one request of an entry, and returns the request's reply. The
+/// request's logged messages are added to `published`.
 pub(crate) fn apply(
     keyspace: &mut Keyspace,
-    parts: &PartDecoder<'_>,
-    part: &Part,
+    (parts, part): (&PartDecoder<'_>, &Part),
+    published: &mut Vec<Message>,
 ) -> Result<Reply, ApplyError> {
     match part {
         Part::Command(one) if one.spec.id == CommandId::StageRun => {
-            let effects = keyspace.take_staged(parts.args(one))?.unwrap_or_default();
+            let effects = Bytes::from(keyspace.take_staged(parts.args(one))?.unwrap_or_default());
             let mut staged = PartDecoder::bare(&effects, Vec::new());
             match staged.next()? {
-                Some(part @ Part::Tried { .. }) => apply(keyspace, &staged, &part),
+                Some(Part::Tried { reply, messages, commands }) => {
+                    apply_effects(keyspace, &staged, (&commands, messages), published)?;
+                    Ok(staged.reply(reply, Some(&effects))?)
+                }
                 _ => Err(staged.wrong("expected the effects of a script").into()),
             }
         }
@@ -49,16 +54,30 @@ pub(crate) fn apply(
             let calls = commands.iter().map(|one| (one.db, one.spec, parts.args(one)));
             Ok(keyspace.transact(watches.iter().map(WatchRef::from), calls)?)
         }
-        Part::Tried { reply, commands } => {
-            for one in commands {
-                command(keyspace, parts, one)?;
-            }
-            Ok(parts.reply(*reply)?)
+        Part::Tried { reply, messages, commands } => {
+            apply_effects(keyspace, parts, (commands, *messages), published)?;
+            Ok(parts.reply(*reply, None)?)
         }
         Part::Once { .. } | Part::Origin { .. } | Part::Housekeep(_) | Part::Attempt { .. } => {
             unreachable!("nobody waits for it")
         }
     }
+}
+
+/// Applies the writes of a script, and adds its logged messages to `published`.
+fn apply_effects(
+    keyspace: &mut Keyspace,
+    parts: &PartDecoder<'_>,
+    (commands, messages): (&[Command], Option<Span>),
+    published: &mut Vec<Message>,
+) -> Result<(), ApplyError> {
+    if let Some(messages) = messages {
+        published.extend(parts.messages(messages)?);
+    }
+    for one in commands {
+        command(keyspace, parts, one)?;
+    }
+    Ok(())
 }
 
 pub(crate) fn watches_hold(keyspace: &Keyspace, watches: &[Watch]) -> Result<bool, EngineError> {

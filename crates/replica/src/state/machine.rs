@@ -7,7 +7,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use quorate_api::command::Flags;
 use quorate_api::shards::{Ownership, ShardMap};
-use quorate_api::{Answer, CommandId, Error, Reply};
+use quorate_api::{Answer, CommandId, Error, Message, Reply};
 use quorate_consensus::planted::{self, PlantedBug};
 use quorate_consensus::{
     CommittedEntry, ConfigurationChange, EntryBody, Index, MemberChange, MembershipConfig, NodeId,
@@ -63,6 +63,9 @@ pub(crate) enum ApplyOutput {
     Wrote(std::ops::Range<u64>),
     /// The database flushes (FLUSHDB, FLUSHALL) of the request that is answered next.
     Flushed(Vec<Flush>),
+    /// The messages of the forwarded request that is answered next. Its client's node publishes
+    /// them.
+    Published(Vec<Message>),
     /// Announces that the replies to a forwarded batch with this many writes follow.
     Batch(u64),
     /// How long a worker thread took to execute the request that is answered next.
@@ -106,6 +109,8 @@ pub struct StateMachine {
     catalog: Catalog,
     configuration: MembershipConfig,
     applied_term: Term,
+    /// The logged messages of the request that is being applied.
+    published: Vec<Message>,
     spans: Vec<quorate_api::Span>,
     checkpoints: VecDeque<(Index, u64)>,
     pub(crate) writes: u64,
@@ -141,6 +146,7 @@ impl StateMachine {
         let mut machine = Self {
             catalog: Catalog::load(&keyspace)?,
             keyspace,
+            published: Vec::new(),
             configuration: MembershipConfig::default(),
             applied_term: Term(0),
             tried_on_loop: Index(0),
@@ -173,6 +179,7 @@ impl StateMachine {
             catalog: self.catalog.clone(),
             configuration: self.configuration.clone(),
             spans: Vec::new(),
+            published: Vec::new(),
             checkpoints: self.checkpoints.clone(),
             ..*self
         })
@@ -564,7 +571,7 @@ impl StateMachine {
         rights::check(&self.keyspace, &self.catalog, parts, part)
     }
 
-    /// Emits the last request's database flushes, and its revisions from position `first` on.
+    /// Emits the last request's flushes and messages, and its revisions from position `first` on.
     #[inline]
     fn tell_of_changes(
         &mut self,
@@ -577,6 +584,9 @@ impl StateMachine {
         }
         if let Some(flushes) = self.keyspace.take_flushes() {
             answers(owner, ApplyOutput::Flushed(flushes));
+        }
+        if !self.published.is_empty() {
+            answers(owner, ApplyOutput::Published(std::mem::take(&mut self.published)));
         }
     }
 
@@ -602,7 +612,8 @@ impl StateMachine {
         name: Option<carry::IdempotencyKey<'_>>,
         bytes: std::ops::Range<usize>,
     ) -> Result<ApplyOutput, ApplyError> {
-        let apply = |keyspace: &mut Keyspace| carry::apply(keyspace, parts, part);
+        let apply =
+            |keyspace: &mut Keyspace| carry::apply(keyspace, (parts, part), &mut self.published);
         let reply = carry::once(&mut self.keyspace, name, apply)?;
         // An idempotent request never blocks, because its stored reply is final.
         if let Part::Command(command) = part

@@ -45,6 +45,7 @@ impl Session {
             && spec.subcommands.is_empty()
             && !spec.flags.has(Flags::INTERNAL | Flags::TRANSLATED | Flags::NO_MULTI)
             && !spec.may_wait(args)
+            && !(self.replies.is_publishing && spec.flags.has(Flags::TRIED))
             && self.multi.is_none()
             && self.watches.is_empty()
             && self.tracking.is_none()
@@ -164,6 +165,12 @@ impl Session {
         of: CommandStatsIndex,
         args: Args<'_>,
     ) -> DispatchResult {
+        if self.replies.is_publishing && (spec.flags.has(Flags::TRIED) || spec.id == Id::Exec) {
+            if !self.replies.all_answered() {
+                return DispatchResult::Later;
+            }
+            self.replies.is_publishing = false;
+        }
         match spec.id {
             Id::Multi => self.multi(),
             // Order matters: a PUBLISH or a function change in the transaction must not overtake
@@ -176,6 +183,8 @@ impl Session {
             }
             Id::Exec if self.translates_transaction_elsewhere() => return DispatchResult::Later,
             Id::Exec => {
+                self.replies.is_publishing =
+                    self.multi.as_ref().is_some_and(QueuedTransaction::could_overtake);
                 let read = self.track_transaction();
                 self.exec();
                 self.await_tracked(read);

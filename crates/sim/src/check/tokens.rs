@@ -76,7 +76,7 @@ pub fn check(ledger: &RequestLog, incidents: &Incidents) -> Vec<Violation> {
     let seen: BTreeSet<Token> = readers.flat_map(Record::tokens).copied().collect();
     for (container, uses) in &containers {
         found.extend(refused_tokens(uses));
-        found.extend(messages::check(uses));
+        found.extend(messages::check(uses, incidents));
         found.extend(duplicates(container.shape, uses));
         found.extend(losses::check(container, uses, &seen, incidents));
         found.extend(order::check(container.shape, uses, incidents));

@@ -33,6 +33,7 @@ impl<D: AsRef<Replica>> Channels for NodeChannels<D> {
         if replica.members().is_empty() {
             return PubSubReply::Now(Err(replica.no_leader()));
         }
+        self.hub.flush_shards(replica);
         self.hub.send(message, &forwarder(replica))
     }
 

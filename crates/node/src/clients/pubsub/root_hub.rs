@@ -1,7 +1,7 @@
 //! Connects a node's shard members to the root group's pub/sub hub, which holds all subscribers of
 //! the node.
 //!
-//! When a Lua script publishes a message, only the shard member that ran the script has that
+//! When a Lua script publishes a message, only the shard member that received the script has that
 //! message. The member passes it to the root group's hub, which sends it to all nodes.
 
 use std::collections::VecDeque;
@@ -108,19 +108,37 @@ impl Hub {
         shard_handle.is_some_and(|shard_handle| self.exchange(&shard_handle, replica, waker))
     }
 
+    /// Publishes everything that the shard members have queued, so that a client's next message
+    /// follows those of its scripts.
+    #[inline]
+    pub(super) fn flush_shards(&self, replica: &Replica) {
+        let shard_handle = self.0.borrow().shard_handle.clone();
+        if let Some(shard_handle) = shard_handle {
+            self.publish_queued(shard_handle.lock(), replica, usize::MAX);
+        }
+    }
+
     #[inline(never)]
     fn exchange(&self, shard_handle: &RootHub, replica: &Replica, waker: &Waker) -> bool {
         let mut shared = shard_handle.lock();
         shared.directory = self.directory();
-        let count = shared.messages.len().min(ITERATION_MESSAGES_MAX);
+        let has_more = shared.messages.len() > ITERATION_MESSAGES_MAX;
+        if !has_more {
+            shared.waker = Some(waker.clone());
+        }
+        self.publish_queued(shared, replica, ITERATION_MESSAGES_MAX);
+        has_more
+    }
+
+    #[inline(never)]
+    fn publish_queued(&self, mut shared: MutexGuard<'_, Shared>, replica: &Replica, max: usize) {
+        let count = shared.messages.len().min(max);
         let taken = Vec::from_iter(shared.messages.drain(..count));
         let rest = shared.charge.bytes() - taken.iter().map(Message::weight).sum::<usize>();
         shared.charge.set(rest);
         let lost = std::mem::take(&mut shared.lost);
-        let has_more = !shared.messages.is_empty();
-        if !has_more {
+        if shared.messages.is_empty() {
             shared.messages.shrink_to(ITERATION_MESSAGES_MAX);
-            shared.waker = Some(waker.clone());
         }
         drop(shared);
         let is_refused =
@@ -128,7 +146,6 @@ impl Hub {
         if taken.into_iter().any(is_refused) || lost > 0 {
             self.drop_script_message(replica.now());
         }
-        has_more
     }
 }
 

@@ -28,7 +28,7 @@ pub(crate) struct ReplyRecipients {
     /// For this node's group commit: how many replies the entry produces, and since when their
     /// clients have waited.
     pub(crate) answered: Option<(usize, Mono)>,
-    /// The messages that the entry's scripts publish.
+    /// The messages that the scripts of this node's clients publish.
     pub(crate) messages: Vec<Message>,
     /// This node's batches that should have been applied before the batches in this entry. They
     /// were lost, and will never be applied.
@@ -115,6 +115,13 @@ impl ReplyRecipients {
         let sender = self.peek(owner).and_then(ReplyHandle::sender);
         let flushed = |flush| AppliedFlush { index, flush, sender: sender.clone() };
         self.flushes.extend(flushes.into_iter().map(flushed));
+    }
+
+    /// Records the logged `messages` of a request, if the request came from this node.
+    pub(crate) fn note_messages(&mut self, owner: ReplyDestination, messages: Vec<Message>) {
+        if matches!(owner, ReplyDestination::Origin { node, .. } if node == self.own) {
+            self.messages.extend(messages);
+        }
     }
 
     /// Records the `revisions` written by the request whose reply goes to `owner` next.

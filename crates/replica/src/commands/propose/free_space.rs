@@ -50,6 +50,8 @@ pub(crate) struct GrowthAllowance {
     pub(crate) for_versioned: u64,
     /// The extra space that eviction will free, for a write that can't wait for the next entry.
     pub(crate) evictable: u64,
+    /// The most that `evictable` may become in a large trial.
+    pub(crate) evictable_max: u64,
     /// The memory that this node may use while it executes the entry speculatively or applies it.
     pub(crate) memory: u64,
     /// The error text for writes beyond the limit.
@@ -103,6 +105,7 @@ impl GrowthAllowance {
         below_ceiling: u64::MAX,
         for_versioned: 0,
         evictable: 0,
+        evictable_max: 0,
         memory: TRIAL_BYTES_MIN,
         why: OVER_MEMORY,
     };
@@ -234,6 +237,7 @@ impl DataLimitTracker {
             for_versioned: on.versioned_reserve_bytes().saturating_sub(proposed),
             memory: on.spare_bytes().max(TRIAL_BYTES_MIN),
             evictable: 0,
+            evictable_max: 0,
             why: OVER_MEMORY,
         };
         if let Some(quota) = quota {
@@ -247,12 +251,13 @@ impl DataLimitTracker {
             let whole = on.smallest_memory_bytes().min(quota.map_or(u64::MAX, |it| it.limit));
             space.evictable = (whole / 2).min(quorate_api::limits::VALUE_BYTES_MAX as u64)
                 + local::reserve(whole).saturating_sub(reserve);
+            space.evictable_max = whole;
         }
         if let Some(low) = self.disk {
             let ceiling = low + RESERVE_BYTES_MIN;
             space.below_ceiling = space.below_ceiling.min(ceiling.saturating_sub(taken));
             (space.below_limit, space.evictable, space.why) = (0, 0, on.disk_full_cause().text());
-            space.for_versioned = 0;
+            (space.for_versioned, space.evictable_max) = (0, 0);
         }
         space
     }

@@ -104,7 +104,7 @@ pub(crate) struct BuiltEntry {
     pub(crate) pieces: Option<Box<Pieces>>,
     /// Even a large trial has refused its request.
     pub(crate) has_refused_large: bool,
-    /// The Pub/Sub messages to publish when the entry is applied.
+    /// The Pub/Sub messages that the leader publishes when the entry is applied.
     pub(crate) messages: Vec<Message>,
     /// If the entry was cut short: how many requests it has. The others go into later entries.
     pub(crate) kept: Option<usize>,
@@ -210,7 +210,9 @@ fn make_large_entry(
     static ONE_AT_A_TIME: Mutex<()> = Mutex::new(());
     let _alone = ONE_AT_A_TIME.lock().unwrap_or_else(PoisonError::into_inner);
     let bytes = inputs.large.map_or(0, |large| large.bytes);
-    let space = GrowthAllowance { memory: inputs.space.memory.max(bytes as u64), ..inputs.space };
+    let mut space = inputs.space;
+    space.memory = space.memory.max(bytes as u64);
+    space.evictable = space.evictable.max(space.evictable_max.min(bytes as u64));
     // A VM of its own returns its memory as soon as the trial ends.
     let mut lua =
         Interpreter::new(Limits { memory_bytes: limits.memory_bytes.max(bytes), ..limits });
@@ -462,6 +464,7 @@ impl<'a, 's, 'c, 't> TrialState<'a, 's, 'c, 't> {
         EntrySpace {
             bytes: ENTRY_BYTES_MAX.saturating_sub(SPARE_BYTES + taken),
             position: ENTRY_COMMANDS_MAX.saturating_sub(commands) as u64,
+            read_bytes: None,
         }
     }
 
@@ -474,10 +477,15 @@ impl<'a, 's, 'c, 't> TrialState<'a, 's, 'c, 't> {
         let mut space = self.space_for(request);
         space.bytes = match self.inputs.large {
             Some(large) if self.inputs.is_large => space.bytes.max(large.bytes),
-            Some(large) => space.bytes.min(large.above_bytes),
+            Some(large) => {
+                // A script that reads this much will probably outgrow the entry, so stop it early.
+                space.read_bytes = (self.requests == 0).then_some(ENTRY_BYTES_MAX);
+                space.bytes.min(large.above_bytes)
+            }
             None => space.bytes,
         };
         self.calls.borrow_mut().begin(space);
+        let earlier_messages = self.calls.borrow().messages.len();
         let reply = self.execute(parts, part).map_err(|stop| match stop {
             AbortReason::Failed(error) => error.into(),
             AbortReason::Answered(_) => unreachable!("its command takes the reply"),
@@ -485,9 +493,20 @@ impl<'a, 's, 'c, 't> TrialState<'a, 's, 'c, 't> {
             AbortReason::Exceeded(reply) => self.outgrows(reply),
             AbortReason::Full => self.outgrows(too_much(space)),
         })?;
+        // The client's node publishes the messages, so that they stay in order with its PUBLISH.
+        let messages = if self.is_forwarded() && self.inputs.format >= entry::MESSAGES_FORMAT {
+            self.calls.borrow_mut().messages.split_off(earlier_messages)
+        } else {
+            Vec::new()
+        };
         let calls = &*self.calls.borrow();
         self.reply.clear();
-        let bytes_max = space.bytes.saturating_sub(calls.out.len()).min(OUTPUT_BYTES_MAX);
+        let taken = calls.out.len() + messages.iter().map(Message::weight).sum::<usize>();
+        let bytes_max = space.bytes.saturating_sub(taken).min(OUTPUT_BYTES_MAX);
+        if self.inputs.is_large {
+            // Growing the buffer in steps would touch twice the memory.
+            self.reply.reserve(reply_size::bytes_of(&reply).min(bytes_max) + taken + SPARE_BYTES);
+        }
         if !reply_codec::encode(&reply, &mut self.reply, bytes_max) {
             return Err(self.outgrows(too_much(space)));
         }
@@ -495,20 +514,15 @@ impl<'a, 's, 'c, 't> TrialState<'a, 's, 'c, 't> {
             return Err(TrialStopReason::Unmarked);
         }
         if self.inputs.is_large {
-            let mut effects = Vec::new();
-            entry::put_tried(
-                &mut effects,
-                &std::mem::take(&mut self.reply),
-                calls.count,
-                &calls.out,
-            );
+            let reply = std::mem::take(&mut self.reply);
+            let effects = entry::into_tried(reply, &messages, (calls.count, &calls.out));
             let (timestamp_ms, ..) = PartDecoder::of_entry(self.input, Vec::new())?;
             let first = calls.keyspace.applied() + 1;
             let pieces = Pieces::new(first, timestamp_ms, parts.conditions(), effects);
             self.pieces.insert(Box::new(pieces)).put_run(&mut self.out);
         } else {
             parts.conditions().put(&mut self.out);
-            entry::put_tried(&mut self.out, &self.reply, calls.count, &calls.out);
+            entry::put_tried(&mut self.out, &self.reply, &messages, (calls.count, &calls.out));
         }
         Ok(reply)
     }
@@ -578,7 +592,7 @@ fn put_reply(out: &mut Vec<u8>, conditions: AclPreconditions, reply: &Reply) {
     let fits = reply_codec::encode(reply, &mut encoded, ENTRY_BYTES_MAX);
     assert!(fits, "a refusal is short");
     conditions.put(out);
-    entry::put_tried(out, &encoded, 0, &[]);
+    entry::put_tried(out, &encoded, &[], (0, &[]));
 }
 
 /// Why the speculative execution of a request was not completed.
@@ -600,7 +614,7 @@ impl From<EngineError> for AbortReason {
     }
 }
 
-fn too_much(EntrySpace { bytes, position }: EntrySpace) -> Reply {
+fn too_much(EntrySpace { bytes, position, .. }: EntrySpace) -> Reply {
     Reply::err(format!(
         "nothing was changed: the writes, the messages and the reply of this request exceed \
          {bytes} bytes or {position} commands; do less at a time"

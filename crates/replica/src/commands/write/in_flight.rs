@@ -45,7 +45,7 @@ pub(crate) struct ProposedEntry {
     pub(crate) is_killed: bool,
     /// How many replies the entry will produce, for local clients and for other members.
     pub(crate) answers: usize,
-    /// The Pub/Sub messages of the entry's scripts, which are published when the entry is applied.
+    /// The Pub/Sub messages that the entry does not carry. They are published when it is applied.
     pub(crate) messages: Vec<Message>,
     pub(crate) bounds: EntryGrowthBounds,
     pub(crate) since: Mono,
@@ -202,9 +202,10 @@ impl InFlightWrites {
         oldest
     }
 
-    /// True if a proposed entry has messages, which no other member can publish.
+    /// True if a write may have messages, which no other member can publish.
     pub(crate) fn has_messages(&self) -> bool {
         self.proposed.iter().any(|entry| !entry.messages.is_empty())
+            || self.forwarded.values().any(|sent| sent.batch.work.scripts > 0)
     }
 
     /// Reports the outcome of all writes as unknown, for the given `reason`.

@@ -26,9 +26,12 @@ pub(super) fn check(
     let mut found = Vec::new();
     for subscription in &uses.subscriptions {
         let puts = subscription.tokens().iter().filter_map(|token| uses.puts.get(token).copied());
-        // Only the messages of one node are ordered, and the leader sends those of scripts.
-        let puts = puts.filter(|put| !put.is_script() || put.sent.at > incidents.last_election);
-        found.extend(inversion(puts.collect(), Scope::Connection));
+        // A node without a replica of the shard lets another node send its scripts' messages.
+        let (relayed, own): (Vec<_>, _) =
+            puts.partition(|put| incidents.has_relays && put.is_script());
+        let relayed = relayed.into_iter().filter(|put| put.sent.at > incidents.last_election);
+        found.extend(inversion(own, Scope::Connection));
+        found.extend(inversion(relayed.collect(), Scope::Connection));
     }
     for (search, token) in &uses.searches {
         let Some(put) = uses.puts.get(token).filter(|put| put.is_done()) else { continue };

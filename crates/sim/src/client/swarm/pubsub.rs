@@ -22,7 +22,7 @@ fn publish(session: &Session, channel: &Container) -> Request {
 }
 
 pub(super) async fn step(session: &mut Session) -> Option<()> {
-    // Messages are ordered by the node that sends them, which for a script is its shard's leader.
+    // The scripts of different shards run concurrently, so each tag has its own channel.
     let (tag, uses_scripts) = (session.tag(), session.one_in(4));
     let name = if uses_scripts { format!("{tag}scripted") } else { "news".to_owned() };
     let channel = Container { name: name.into(), shape: ContainerKind::Channel };
@@ -38,7 +38,7 @@ pub(super) async fn step(session: &mut Session) -> Option<()> {
         let message = publish(session, &channel);
         // A message from a transaction proves that the whole transaction has taken effect.
         session.post(match session.one_in(2) {
-            _ if uses_scripts => publish_from_script(session, &tag, &channel),
+            _ if uses_scripts && !session.one_in(3) => publish_from_script(session, &tag, &channel),
             true => Request::transaction([session.push(&session.log(&session.tag())), message]),
             false => message,
         });

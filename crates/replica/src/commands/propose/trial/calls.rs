@@ -31,6 +31,8 @@ pub(super) struct EntrySpace {
     pub(super) bytes: usize,
     /// The number of commands in the entry at which the script may add no more.
     pub(super) position: u64,
+    /// The size of one command's reply beyond which the request needs a large trial.
+    pub(super) read_bytes: Option<usize>,
 }
 
 /// Executes the commands of one request, and collects the commands that changed the data.
@@ -96,7 +98,8 @@ impl<'t> TrialExecutor<'t> {
         if matches!(&reply, Reply::Error(error) if is_cross_slot(error)) {
             return Err(AbortReason::Refused(reply));
         }
-        if self.is_full() { Err(AbortReason::Full) } else { Ok(reply) }
+        let is_large = self.space.read_bytes.is_some_and(|max| reply_size::bytes_of(&reply) > max);
+        if is_large || self.is_full() { Err(AbortReason::Full) } else { Ok(reply) }
     }
 
     pub(super) fn begin(&mut self, space: EntrySpace) {

@@ -108,6 +108,11 @@ impl TrialState<'_, '_, '_, '_> {
         self.ending.map_or(TrialStopReason::Refused(refusal), TrialStopReason::Ends)
     }
 
+    /// Returns whether the current request came from another node.
+    pub(super) fn is_forwarded(&self) -> bool {
+        self.origin.is_some_and(|batch| self.requests < batch.requests[1])
+    }
+
     /// Like `does_not_fit`, for a request with scripts, which may still fit into a large trial.
     pub(super) fn outgrows(&self, refusal: Reply) -> TrialStopReason {
         if self.requests == 0 && self.inputs.large.is_some() && !self.inputs.is_large {

@@ -96,7 +96,9 @@ impl TrialState<'_, '_, '_, '_> {
             && growth > self.growth.max(growth_max)
             && (self.ending.is_some() || self.calls.borrow().keyspace.net_growth()? > growth_max)
         {
-            return Err(self.does_not_fit(self.memory_error()));
+            let may_evict_more = work.scripts > 0 && self.inputs.space.evictable_max > 0;
+            let stop = if may_evict_more { Self::outgrows } else { Self::does_not_fit };
+            return Err(stop(self, self.memory_error()));
         }
         self.growth = growth;
         Ok(())

@@ -95,6 +95,7 @@ impl Default for TrialFixture {
             is_given_up: AtomicBool::new(false),
             space: GrowthAllowance {
                 evictable: 0,
+                evictable_max: 0,
                 below_limit: u64::MAX,
                 below_ceiling: u64::MAX,
                 for_versioned: 0,
@@ -111,6 +112,7 @@ fn reply(told: ApplyOutput) -> Option<Reply> {
     match told {
         ApplyOutput::Answer(answer) => Some(answer.unwrap()),
         ApplyOutput::Batch(_) | ApplyOutput::Took(_) | ApplyOutput::Flushed(_) => None,
+        ApplyOutput::Published(_) => None,
         ApplyOutput::Waits { .. } => panic!("nobody waits"),
         ApplyOutput::Everywhere(_) => panic!("nobody changes users"),
         ApplyOutput::View(_) => panic!("no read is placed"),

@@ -17,7 +17,8 @@ use crate::state::error::ApplyError;
 use crate::state::rights;
 
 /// Without any space, a request is aborted at its first change or published message.
-const NO_SPACE: EntrySpace = EntrySpace { bytes: 0, position: ENTRY_COMMANDS_MAX as u64 };
+const NO_SPACE: EntrySpace =
+    EntrySpace { bytes: 0, position: ENTRY_COMMANDS_MAX as u64, read_bytes: None };
 
 /// Executes the encoded requests `input` in order, and returns their replies. Stops at the first
 /// request that changes something, or cannot be completed on the event loop. `counts` says whether
