@@ -5,6 +5,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
+use crate::client::{command, connect};
 use crate::cluster::{Cluster, JoinMode};
 use crate::patience::{LONG, check_time, measured, until};
 use crate::quorate::{done, json, run};
@@ -250,6 +251,18 @@ fn clocks_that_drift_apart_change_no_time_to_live() {
     world.check();
     world.check_new_key(follower);
     load.prove(&world.cluster);
+    world.check();
+}
+
+#[test]
+fn a_deadline_keeps_its_key_immediately_after_all_clocks_are_set_back() {
+    let Some(library) = library() else { return };
+    let world = SkewedCluster::of_three(&library);
+    let mut client = connect(world.cluster.addr(world.cluster.leader())).unwrap();
+    let deadline = ((wall_ms() - 2 * HOURS) / 1000 + 1800).to_string();
+    world.clocks.iter().for_each(|clock| clock.set_ahead(-2 * HOURS));
+    command(&["SET", "session", "alice", "EXAT", &deadline]).exec(&mut client).unwrap();
+    assert!((1700..=1800).contains(&world.cluster.ask::<i64>(0, &["TTL", "session"])));
     world.check();
 }
 

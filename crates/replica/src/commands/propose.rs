@@ -271,6 +271,7 @@ impl Proposer<'_> {
         }
         match self.clock_step() {
             Some(offset) => Ok(self.propose_offset(offset)),
+            None if self.on.timestamp.awaits_confirmation(&*self.on.env.clock) => Ok(false),
             None => self.build_entry(is_applied, demand.housekeeping),
         }
     }

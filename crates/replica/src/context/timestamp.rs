@@ -23,6 +23,8 @@ const SLEW_PERCENT: u64 = 10;
 const STEP_MS: u64 = 1_000;
 /// A wall clock reading older than this is stale.
 const LATELY: Duration = Duration::from_secs(5);
+/// The longest time for which writes wait until the other voters confirm a backward step.
+const CONFIRMATION: Duration = Duration::from_secs(1);
 /// For this long after a step, a new leader considers that no leader has recorded the step yet.
 const UNRECORDED: Duration = Duration::from_secs(60);
 
@@ -141,6 +143,15 @@ impl TimestampClock {
         // After a step has been undone, the rest of the difference is mere drift.
         let wall_ms = if wall_ms.abs_diff(log_ms) <= STEP_MS { log_ms } else { wall_ms };
         is_stepped.then(|| self.offset.stepped(log_ms, wall_ms))
+    }
+
+    /// Returns whether the wall clock has just been set back, and the other voters have yet to
+    /// confirm that step. Until then, a new absolute deadline would appear to have passed.
+    pub(crate) fn awaits_confirmation(&self, clock: &dyn Clock) -> bool {
+        let (wall_ms, now) = (clock.wall_ms(), clock.boottime());
+        self.near.is_some_and(|near| {
+            wall_ms + STEP_MS < near.wall_ms && now.since(near.at) < CONFIRMATION
+        })
     }
 
     /// Continues from the result of [`TimestampClock::step`], which has been proposed.
@@ -333,6 +344,19 @@ mod tests {
         timestamps.lead_from(0, ClockOffset::default(), &manual_clock);
         set(&manual_clock, 100, START_MS + HOUR_MS);
         assert_eq!(timestamps.step(&manual_clock), None);
+    }
+
+    #[test]
+    fn a_backward_step_awaits_its_confirmation_for_at_most_a_second() {
+        let (manual_clock, mut timestamps) = (ManualClock::default(), TimestampClock::default());
+        timestamps.found_near(START_MS, manual_clock.boottime(), PeerClockAgreement::Majority);
+        let (behind_ms, ahead_ms) = (START_MS - HOUR_MS, START_MS + HOUR_MS);
+        for (mono_ms, wall_ms, awaits) in
+            [(99, START_MS, false), (99, ahead_ms, false), (99, behind_ms, true), (1_000, 0, false)]
+        {
+            set(&manual_clock, mono_ms, wall_ms);
+            assert_eq!(timestamps.awaits_confirmation(&manual_clock), awaits, "{wall_ms}");
+        }
     }
 
     #[test]
