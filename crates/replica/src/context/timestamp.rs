@@ -175,14 +175,13 @@ impl TimestampClock {
 }
 
 /// Guesses whether a reboot has undone the recorded step, from the wall clock and its conversion to
-/// the log's time. An undone backward step looks like an outage as long as the step. It is assumed
-/// only if the step is large, and the clock continues soon after the log's last timestamp.
+/// the log's time. An undone backward step looks like an outage as long as the step. After a large
+/// step, the earlier time wins, because the later one could expire all keys.
 fn is_undone(highest_ms: u64, wall_ms: u64, converted_ms: u64) -> bool {
     const DOWNTIME_MS_MAX: u64 = 24 * 60 * 60 * 1000;
-    const REBOOT_MS_MAX: u64 = 10 * 60 * 1000;
+    const LARGE_STEP_MS: u64 = 20 * 60 * 1000;
     if converted_ms > wall_ms {
-        let continues = (highest_ms..highest_ms + REBOOT_MS_MAX).contains(&(wall_ms + STEP_MS));
-        (continues && converted_ms > wall_ms + 2 * REBOOT_MS_MAX)
+        (wall_ms + STEP_MS >= highest_ms && converted_ms > wall_ms + LARGE_STEP_MS)
             || converted_ms > highest_ms + DOWNTIME_MS_MAX
     } else {
         converted_ms + STEP_MS < highest_ms
@@ -380,9 +379,9 @@ mod tests {
     }
 
     #[test]
-    fn a_restart_after_more_idle_time_than_a_backward_step_keeps_the_offset() {
+    fn a_restart_after_more_idle_time_than_a_small_backward_step_keeps_the_offset() {
         for (step_ms, idle_ms) in
-            [(20_000, 21_000), (20_000, 60_000), (HOUR_MS / 2, HOUR_MS * 3 / 4)]
+            [(20_000, 21_000), (20_000, 60_000), (HOUR_MS / 4, HOUR_MS * 3 / 4)]
         {
             let offset = ClockOffset::default().stepped(START_MS, START_MS - step_ms);
             let (manual_clock, mut timestamps) =
@@ -391,6 +390,15 @@ mod tests {
             timestamps.lead_from(START_MS, offset, &manual_clock);
             assert_eq!(timestamps.now_ms(&manual_clock), START_MS + idle_ms, "{step_ms} ms");
         }
+    }
+
+    #[test]
+    fn a_late_reboot_that_undoes_a_large_backward_step_expires_no_key_early() {
+        let offset = ClockOffset::default().stepped(START_MS, START_MS - 8 * HOUR_MS);
+        let (manual_clock, mut timestamps) = (ManualClock::default(), TimestampClock::default());
+        set(&manual_clock, 0, START_MS + HOUR_MS);
+        timestamps.lead_from(START_MS, offset, &manual_clock);
+        assert!(timestamps.now_ms(&manual_clock).abs_diff(START_MS + HOUR_MS) <= 1);
     }
 
     #[test]
