@@ -311,10 +311,15 @@ impl Replica {
             return Some(Err(failure));
         }
         let calls = &transaction.calls;
-        // Only a plain write must fit into one log entry.
+        // A plain write must fit into one log entry, and a read into a frame for the leader.
         let (commands_max, bytes_max) = match kind {
-            CommandKind::Write => (UNSTAGED_COMMANDS_MAX, COMMAND_BYTES_MAX),
-            _ => (TRANSACTION_COMMANDS_MAX, BUFFER_POOL_BYTES_MAX / 2),
+            CommandKind::Staged => (TRANSACTION_COMMANDS_MAX, BUFFER_POOL_BYTES_MAX / 2),
+            CommandKind::Read(..) if staging::stages_transactions(&self.local) => {
+                (TRANSACTION_COMMANDS_MAX, COMMAND_BYTES_MAX)
+            }
+            CommandKind::Read(..) | CommandKind::Write => {
+                (UNSTAGED_COMMANDS_MAX, COMMAND_BYTES_MAX)
+            }
         };
         if calls.len() > commands_max || transaction.watches.len() > WATCHES_MAX {
             return Some(Ok(Reply::err("too many commands in one transaction")));

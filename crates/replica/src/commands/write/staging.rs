@@ -118,7 +118,12 @@ pub(crate) fn is_staged(on: &ReplicaContext, transaction: &Transaction) -> bool 
     let bytes_max = on.settings.staged_above_bytes.min(COMMAND_BYTES_MAX);
     (transaction.calls.len() > UNSTAGED_COMMANDS_MAX || transaction_bytes(transaction) > bytes_max)
         && transaction.idempotency.is_none()
-        && on.format() >= command::spec(CommandId::StageExec).format
+        && stages_transactions(on)
+}
+
+/// True if every member can decode and execute a large transaction.
+pub(crate) fn stages_transactions(on: &ReplicaContext) -> bool {
+    on.format() >= command::spec(CommandId::StageExec).format
 }
 
 /// The size of a transaction's arguments and watched keys, with the lengths that precede them.
