@@ -169,3 +169,16 @@ fn messages_of_one_connection_stay_in_order_when_scripts_publish_some_of_them() 
         }
     }
 }
+
+#[test]
+fn a_script_whose_entry_is_applied_on_a_worker_thread_publishes_once() {
+    let cluster = Cluster::of(3);
+    let node = cluster.followers()[0];
+    let fill = "for i = 1, 50000 do redis.call('zadd', 'due', i, i) end";
+    cluster.tell(node, &["EVAL", fill, "0"]);
+    let mut listener = listen(&cluster, node, "c");
+    let script = "redis.call('publish', 'c', 'moved') redis.call('zremrangebyrank', 'due', 1, -9)";
+    cluster.tell(node, &["EVAL", script, "0"]);
+    cluster.tell(node, &["PUBLISH", "c", "the end"]);
+    assert_eq!([hear(&mut listener), hear(&mut listener)], ["moved", "the end"]);
+}

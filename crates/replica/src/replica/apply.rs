@@ -1,7 +1,6 @@
 //! Applies committed entries and replies to their clients. Every entry passes from Raft into the
 //! [`queue`] and is executed by the state [`machine`]; [`addressees`] then routes the replies.
 
-use quorate_api::Message;
 use quorate_keyspace::{Change, KeyChange, VERSIONED_KEYS};
 use std::ops::Range;
 
@@ -210,15 +209,6 @@ impl Replica {
         Ok(())
     }
 
-    /// Publishes the scripts' `messages` of the entry `index`. A replay must not publish them
-    /// again, and neither must the second member that a split has added on this node.
-    #[inline]
-    fn publish(&mut self, index: Index, messages: Vec<Message>) {
-        if !messages.is_empty() && index > self.told_to && !self.is_forking() {
-            messages.into_iter().for_each(|it| self.local.effects.push(NodeEffect::Publish(it)));
-        }
-    }
-
     /// Applies `entry` by calling `by`, delivers the replies, and notifies the other components.
     fn apply_by(
         &mut self,
@@ -235,7 +225,7 @@ impl Replica {
         };
         let (own, before_ms) = (self.local.node, self.keyspace().timestamp_ms());
         let Self { local, writes, reads, cleanup, .. } = self;
-        let ReplicaContext { env, machine, released, links, .. } = local;
+        let ReplicaContext { env, machine, released, links, epoch, .. } = local;
         let began = env.clock.now();
         // Housekeeping comes last in its entry, so it is timed from the last answer.
         let mut cleaned_since = cleanup.are_at(entry.index).then_some(began);
@@ -247,7 +237,9 @@ impl Replica {
                 ApplyOutput::Batch(count) => return addressees.begin(writes, owner, count, began),
                 ApplyOutput::Flushed(it) => return addressees.note_flushes(owner, entry.index, it),
                 ApplyOutput::Wrote(revisions) => return addressees.note_author(owner, revisions),
-                ApplyOutput::Published(it) => return addressees.note_messages(owner, it),
+                ApplyOutput::Published(it) => {
+                    return addressees.note_messages((writes, *epoch), owner, it);
+                }
                 ApplyOutput::Took(took) => return addressees.note_time(owner, took),
                 _ => addressees.next(owner),
             };
@@ -283,7 +275,8 @@ impl Replica {
             self.reads.deferred.start_placed(&self.local, reply_handle, *view);
         }
         self.durability.entry_applied(entry, self.local.machine.last_records);
-        self.publish(entry.index, addressees.messages);
+        let effects = &mut self.local.effects;
+        addressees.messages.into_iter().for_each(|it| effects.push(NodeEffect::Publish(it)));
         self.writes.origins.add(self.local.leader(), addressees.direct_writes);
         self.writes.resolve_overtaken(&mut self.local, addressees.overtaken);
         self.tickets().entry_applied(entry, attempted, waiting);

@@ -439,6 +439,7 @@ impl StateMachine {
         match self.apply_parts(entry, bytes, placed, answers) {
             Err(error) if error.is_deferred() => {
                 self.keyspace.roll_back();
+                self.published.clear();
                 Ok(None)
             }
             applied => {

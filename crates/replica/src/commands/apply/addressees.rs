@@ -117,9 +117,18 @@ impl ReplyRecipients {
         self.flushes.extend(flushes.into_iter().map(flushed));
     }
 
-    /// Records the logged `messages` of a request, if the request came from this node.
-    pub(crate) fn note_messages(&mut self, owner: ReplyDestination, messages: Vec<Message>) {
-        if matches!(owner, ReplyDestination::Origin { node, .. } if node == self.own) {
+    /// Records the logged `messages` of a request, if this process has forwarded the request. A
+    /// replay of the log therefore publishes nothing.
+    pub(crate) fn note_messages(
+        &mut self,
+        (writes, epoch): (&PendingWrites, u64),
+        owner: ReplyDestination,
+        messages: Vec<Message>,
+    ) {
+        if let ReplyDestination::Origin { node, forward } = owner
+            && node == self.own
+            && writes.has_assigned(epoch, forward)
+        {
             self.messages.extend(messages);
         }
     }

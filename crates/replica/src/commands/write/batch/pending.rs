@@ -160,6 +160,11 @@ impl PendingWrites {
         epoch.wrapping_add(first)
     }
 
+    /// Returns whether this process, rather than an earlier one, has assigned `number`.
+    pub(crate) fn has_assigned(&self, epoch: u64, number: u64) -> bool {
+        number.wrapping_sub(epoch) <= self.numbers_assigned
+    }
+
     /// Keeps the buffer of a finished batch for reuse, unless it is large or enough are kept.
     pub(crate) fn recycle(&mut self, mut parts: Vec<u8>) {
         if parts.capacity() <= SPARE_BYTES_MAX && self.spare.len() < 4 {
