@@ -119,7 +119,7 @@ Commands have the time complexity that Redis documents, including inside scripts
 
 ## Scripts
 
-`EVAL` and its variants run Lua 5.1, as in Redis, and you can send them to any node. The leader executes the script and replicates the resulting writes, not the
+`EVAL` and its variants run Lua 5.1, as in Redis, and you can send them to any node. The leader executes a writing script and replicates the resulting writes, not the
 script itself. A script can therefore read the clock, use random numbers, and access undeclared keys, subject to the
 [rules with shards](../operate/shard-rules.md). Scripts differ from Redis as follows:
 
@@ -135,7 +135,7 @@ script itself. A script can therefore read the clock, use random numbers, and ac
 - The writes and the reply of one script are limited to 512 MiB in total, [memory permitting](../operate/memory.md#working-memory-of-commands). A larger script fails
   and changes nothing.
 - Messages that a script publishes are delivered after the script's writes have been applied. In a transaction that contains scripts, `PUBLISH` is also executed
-  as a script, so that all messages stay in order. The leader sends them, so they are not ordered with a follower's own `PUBLISH`.
+  as a script, so that all messages stay in order.
 - Scripts cannot call `LCS`, `DUMP` or `RESTORE`. Inside a script, `INFO` only returns the main fields of the sections `server`, `memory`, `replication` and
   `cluster`.
 - If a script returns tables nested more than 31 levels deep, such as a table that contains itself, the whole reply is a single error. Redis sends a deeply
