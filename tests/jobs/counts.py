@@ -12,7 +12,7 @@ from kit.node import Node
 from kit.resp import ReplyError, Resp
 
 from .cluster import QueueCluster
-from .queues import Queue, Worker
+from .queues import BlockingConsumer, Queue
 from .tries import RoleChanged, Tries, execute, push
 
 SETUPS = {
@@ -110,7 +110,7 @@ def stalled_majority(tries: Tries) -> Iterator[Node]:
 
 
 @contextlib.contextmanager
-def popping_during_stall(tries: Tries, workers: list[Worker]) -> Iterator[None]:
+def popping_during_stall(tries: Tries, workers: list[BlockingConsumer]) -> Iterator[None]:
     with stalled_majority(tries):
         for worker in workers:
             worker.send()

@@ -95,7 +95,7 @@ class Queue:
         return next(((rule, where) for rule, is_broken in rules.items() if is_broken), None)
 
 
-class Worker:
+class BlockingConsumer:
     """Waits for one delivery. While `poll` is called, the worker repeats its command after a timeout, an error or a closed connection."""
 
     def __init__(self, node: Node, queue: Queue, timeout_seconds: int = 0) -> None:

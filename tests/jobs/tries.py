@@ -16,7 +16,7 @@ from kit.process import clock
 from kit.resp import ReplyError, Resp
 
 from .cluster import TAG, QueueCluster
-from .queues import POPS, Queue, Worker
+from .queues import POPS, BlockingConsumer, Queue
 
 TRIES_PER_COMMAND = 24
 # A connection moves to a front thread after 64 consecutive data commands.
@@ -78,7 +78,7 @@ class Tries:
         self.other = cluster.other_voters(self.node)[-1]
         self.prefix = f"{TAG}{chance.getrandbits(16):04x}"
         self.groups: dict[str, list[Queue]] = {}
-        self.workers: list[Worker] = []
+        self.workers: list[BlockingConsumer] = []
 
     def queues(self, group: str, *, may_stay_pending: bool = False) -> list[Queue]:
         """Creates the empty queues for one line of the report, in random order."""
@@ -106,14 +106,14 @@ class Tries:
             return False
         until(f"front threads serve {len(expected)} connections of {node.name}", have_moved)
 
-    def connect(self, node: Node, queues: list[Queue], timeouts: Sequence[int] = (0,)) -> list[Worker]:
+    def connect(self, node: Node, queues: list[Queue], timeouts: Sequence[int] = (0,)) -> list[BlockingConsumer]:
         """Connects a worker for each queue. The workers use the timeouts in turn."""
-        workers = [Worker(node, queue, timeouts[index % len(timeouts)]) for index, queue in enumerate(queues)]
+        workers = [BlockingConsumer(node, queue, timeouts[index % len(timeouts)]) for index, queue in enumerate(queues)]
         self.workers += workers
         self.move_to_front_threads(node, [worker.connection for worker in workers])
         return workers
 
-    def block(self, workers: list[Worker]) -> None:
+    def block(self, workers: list[BlockingConsumer]) -> None:
         """Sends the commands of one node's workers, and waits until the workers are blocked."""
         node = workers[0].node
         for worker in workers:

@@ -66,7 +66,7 @@ use crate::context::links::PeerLinks;
 use crate::context::listeners::SubscriberCounts;
 use crate::context::local::{RemovalProgress, ReplicaContext};
 use crate::context::memory_share::StoredKeyKinds;
-use crate::context::relay::Relay;
+use crate::context::relay::RelayQueues;
 use crate::context::service::ServiceState;
 use crate::context::service::outage::OutageClock;
 use crate::context::settings::Settings;
@@ -220,7 +220,7 @@ impl Replica {
             service: ServiceState::Delayed,
             outage: OutageClock::default(),
             links: PeerLinks::new(id),
-            relay: Relay::default(),
+            relay: RelayQueues::default(),
             waiting: Vec::new(),
             released: Vec::new(),
             listeners: start.listeners,

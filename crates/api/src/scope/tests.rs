@@ -110,7 +110,7 @@ fn a_command_needs_the_slot_of_its_keys_in_database_0_only() {
 }
 
 #[test]
-fn no_command_moves_data_between_database_0_and_another() {
+fn with_shards_no_command_moves_data_between_database_0_and_another() {
     let refused = [
         (0, "MOVE a 1"),
         (2, "MOVE a 0"),

@@ -160,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn a_damaged_backup_is_not_chosen_and_one_that_can_not_be_read_keeps_its_period() {
+    fn a_damaged_backup_is_deleted_but_a_read_error_keeps_all_backups_of_the_period() {
         let day = [backup(1, 5), backup(2, 9)];
         let damaged = |file: &File| Ok(keys_of(file).filter(|it| it.keys != 9));
         assert_eq!(unwanted(USUAL, &day, &damaged).0, [day[1].1.clone()]);

@@ -300,7 +300,7 @@ mod tests {
     }
 
     #[test]
-    fn another_format_is_named() {
+    fn the_error_names_an_unknown_handshake_format() {
         let mut bytes = hello().encode(&Nonce::of(1, [0; 4]));
         bytes[0] = 9;
         assert_eq!(Hello::decode(bytes.into()), Err(HelloError::Format(9)));

@@ -38,7 +38,7 @@ pub(crate) use self::coverage::Coverage;
 use self::coverage::NO_ARCHIVE;
 use self::marks::CutPoints;
 use self::report::{Activity, Progress, Report};
-use self::shortfall::GapTimer;
+use self::shortfall::MissingEntryTimer;
 use crate::cluster::health::gossip_interval::GossipInterval;
 use crate::cluster::membership::stalls::StallDetector;
 use crate::cluster::reports::Table;
@@ -96,7 +96,7 @@ pub(crate) struct LocationState {
     /// Since when the next entry to archive has been missing from the logs of all reporting
     /// members.
     missing_since: Option<Mono>,
-    pub(crate) shortfall: GapTimer,
+    pub(crate) shortfall: MissingEntryTimer,
 }
 
 #[derive(Debug, Default)]

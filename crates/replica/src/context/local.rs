@@ -33,7 +33,7 @@ use crate::context::memory_share::{
     KeyspaceUsage, MemoryBudget, NodeMemoryUsage, NodeUsageCounters, StoredKeyKinds, UsageAndLimit,
 };
 use crate::context::observer::SimulationObserver;
-use crate::context::relay::Relay;
+use crate::context::relay::RelayQueues;
 use crate::context::service::outage::OutageClock;
 use crate::context::service::{Outage, ServiceState};
 use crate::context::session::{ReplyHandle, SharedSession};
@@ -100,7 +100,7 @@ pub struct ReplicaContext {
     pub(crate) service: ServiceState,
     pub(crate) outage: OutageClock,
     pub(crate) links: PeerLinks,
-    pub(crate) relay: Relay,
+    pub(crate) relay: RelayQueues,
     /// The sessions whose commands wait for another service state.
     pub(crate) waiting: Vec<SharedSession>,
     /// The sessions with a command that waited for the session's earlier commands and may now

@@ -70,7 +70,7 @@ struct Queue {
 
 /// The commands that this node relays as a follower.
 #[derive(Debug, Default)]
-pub(crate) struct Relay {
+pub(crate) struct RelayQueues {
     reads: Queue,
     renewals: Queue,
     last_session: u64,
@@ -112,7 +112,7 @@ impl Queue {
     }
 }
 
-impl Relay {
+impl RelayQueues {
     #[inline]
     pub(crate) fn has(&self, kind: Kind) -> bool {
         match kind {

@@ -21,12 +21,12 @@ fn stopped() -> Error {
 }
 
 /// A stream of the remaining chunks of one group's RDB file. The first chunk has already been read.
-enum File {
+enum RdbStream {
     Root(Receiver<Result<Bytes, Error>>),
     Shard(ShardId, ChunkReceiver),
 }
 
-impl File {
+impl RdbStream {
     async fn next(&mut self) -> Option<Result<Bytes, Error>> {
         match self {
             Self::Root(pieces) => pieces.recv().await,
@@ -54,10 +54,10 @@ pub(super) async fn export(
     });
     let (Backup { index, pieces: mut root }, shards) = freezing.await?;
     let mut first_pieces = vec![root.recv().await.ok_or_else(stopped)??];
-    let mut files = vec![File::Root(root)];
+    let mut files = vec![RdbStream::Root(root)];
     for ((first, pieces), shard) in shards.into_iter().zip((1..).map(ShardId)) {
         first_pieces.push(first);
-        files.push(File::Shard(shard, pieces));
+        files.push(RdbStream::Shard(shard, pieces));
     }
     let (output, pieces) = mpsc::channel(1);
     env.tasks.spawn(Box::pin(async move {
@@ -72,7 +72,7 @@ pub(super) async fn export(
 /// group fails or the receiver is dropped before the file is complete.
 async fn join(
     first_pieces: Vec<Bytes>,
-    files: Vec<File>,
+    files: Vec<RdbStream>,
     output: &Sender<Result<Bytes, Error>>,
 ) -> Option<()> {
     let mut joiner = Joiner::new(&first_pieces);

@@ -26,7 +26,7 @@ const BURST_MAX: u64 = 1024;
 
 /// Another member's progress in the feed. All values are message numbers.
 #[derive(Debug, Default)]
-struct Receiver {
+struct PeerProgress {
     /// The member needs no message before this one.
     acked: u64,
     /// The next message to send.
@@ -35,7 +35,7 @@ struct Receiver {
     last_ack: Option<(Ack, Mono)>,
 }
 
-impl Receiver {
+impl PeerProgress {
     /// Returns the member's choice of a relay, if it has recently asked for messages.
     fn detour(&self, replica: &Replica) -> Option<u64> {
         let (ack, at) = self.last_ack?;
@@ -56,7 +56,7 @@ pub(super) struct Feed {
     /// When the message before `first` was published.
     dropped_at: Mono,
     charge: Charge,
-    receivers: BTreeMap<NodeId, Receiver>,
+    receivers: BTreeMap<NodeId, PeerProgress>,
     /// True if a member may have messages to be sent although its link has space.
     has_unsent: bool,
     is_closed: bool,

@@ -12,7 +12,7 @@ use quorate_env::Mono;
 
 /// Tracks for how long this member has lacked an entry that is not archived either.
 #[derive(Debug, Default)]
-pub(crate) struct GapTimer {
+pub(crate) struct MissingEntryTimer {
     /// The index of the missing entry, and when another member reported having applied it.
     missing: Option<(u64, Mono)>,
     /// The log index to which the next upload attempt must raise the archive watermark.
@@ -21,7 +21,7 @@ pub(crate) struct GapTimer {
     recorded: u64,
 }
 
-impl GapTimer {
+impl MissingEntryTimer {
     /// Compares `available`, the last entry that this member has applied or any member has
     /// archived, with the `committed` index. A watermark is due once an entry has been unavailable
     /// for `timeout`.
@@ -58,7 +58,7 @@ mod tests {
 
     /// Observes once per second for 35 seconds, and returns the recorded watermarks.
     fn watermarks(available: fn(u64) -> u64, committed: fn(u64) -> u64) -> Vec<u64> {
-        let mut shortfall = GapTimer::default();
+        let mut shortfall = MissingEntryTimer::default();
         let mut recorded = Vec::new();
         for second in 0..35 {
             let now = Mono::default() + Duration::from_secs(second);

@@ -9,7 +9,8 @@ use crate::encoding::entry;
 
 #[test]
 fn sessions_take_turns_and_each_has_one_read_in_flight() {
-    let (mut relay, sessions) = (Relay::default(), [(); 3].map(|()| SharedSession::default()));
+    let (mut relay, sessions) =
+        (RelayQueues::default(), [(); 3].map(|()| SharedSession::default()));
     let kind = CommandKind::Read(Consistency::Linearizable, ReadSizeClass::Keys);
     for (number, session) in (0..).zip(&sessions) {
         for nth in 0..3 {
