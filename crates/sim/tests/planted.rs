@@ -201,7 +201,10 @@ const fn place(bug: PlantedBug) -> BugSearch {
         PlantedBug::DeposedLeaderForwardsFirst => {
             BugSearch { families: None, properties: &["honest", "once", "order"], ..everywhere }
         }
-        PlantedBug::RehearsalSkipsBarrier => BugSearch { families: Some("scripts"), ..everywhere },
+        // A stale length of a log contradicts the order of the log's elements.
+        PlantedBug::RehearsalSkipsBarrier => {
+            BugSearch { families: Some("scripts"), properties: &["order"], ..everywhere }
+        }
         PlantedBug::GapIgnored => BugSearch { properties: &["delivered"], ..pubsub },
         PlantedBug::DoubtIgnored => BugSearch { profile: Some("doubt"), ..everywhere },
         PlantedBug::TimestampsAhead => {
