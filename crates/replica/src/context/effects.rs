@@ -100,6 +100,11 @@ impl NodeEffectQueue {
         self.waiting.push_back(effect);
     }
 
+    #[inline]
+    pub(crate) fn push_messages(&mut self, messages: Vec<Message>) {
+        messages.into_iter().for_each(|it| self.push(NodeEffect::Publish(it)));
+    }
+
     /// Queues a notification for each FLUSHALL, FLUSHDB or SWAPDB of an entry. Those at indexes up
     /// to `told_to` are replays after a restart, and are skipped unless a client of this node sent
     /// them.

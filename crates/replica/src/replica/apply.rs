@@ -229,7 +229,7 @@ impl Replica {
         let began = env.clock.now();
         // Housekeeping comes last in its entry, so it is timed from the last answer.
         let mut cleaned_since = cleanup.are_at(entry.index).then_some(began);
-        let mut addressees = ReplyRecipients::new(own, writes, entry);
+        let mut addressees = ReplyRecipients::new((own, *epoch), writes, entry);
         let (mut attempted, mut waiting) = (Vec::new(), Vec::new());
         let (mut changes, mut views) = (None, Vec::new());
         let applied = by(machine, &mut |owner, told| {
@@ -237,9 +237,7 @@ impl Replica {
                 ApplyOutput::Batch(count) => return addressees.begin(writes, owner, count, began),
                 ApplyOutput::Flushed(it) => return addressees.note_flushes(owner, entry.index, it),
                 ApplyOutput::Wrote(revisions) => return addressees.note_author(owner, revisions),
-                ApplyOutput::Published(it) => {
-                    return addressees.note_messages((writes, *epoch), owner, it);
-                }
+                ApplyOutput::Published(it) => return addressees.note_messages(owner, it, writes),
                 ApplyOutput::Took(took) => return addressees.note_time(owner, took),
                 _ => addressees.next(owner),
             };
@@ -275,8 +273,7 @@ impl Replica {
             self.reads.deferred.start_placed(&self.local, reply_handle, *view);
         }
         self.durability.entry_applied(entry, self.local.machine.last_records);
-        let effects = &mut self.local.effects;
-        addressees.messages.into_iter().for_each(|it| effects.push(NodeEffect::Publish(it)));
+        self.local.effects.push_messages(addressees.messages);
         self.writes.origins.add(self.local.leader(), addressees.direct_writes);
         self.writes.resolve_overtaken(&mut self.local, addressees.overtaken);
         self.tickets().entry_applied(entry, attempted, waiting);

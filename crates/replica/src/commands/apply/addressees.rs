@@ -21,6 +21,8 @@ use crate::state::machine::ReplyDestination;
 #[derive(Default)]
 pub(crate) struct ReplyRecipients {
     own: NodeId,
+    /// The base of the numbers that this process assigns to forwarded writes.
+    epoch: u64,
     /// The clients of an entry that this node has proposed.
     proposer: IntoIter<ReplyHandle>,
     /// This node's clients in the forwarded batch whose writes are being applied.
@@ -43,13 +45,18 @@ pub(crate) struct ReplyRecipients {
 
 impl ReplyRecipients {
     /// Collects the local clients that wait for `entry`, which is about to be applied.
-    pub(crate) fn new(own: NodeId, writes: &mut PendingWrites, entry: &CommittedEntry) -> Self {
+    pub(crate) fn new(
+        (own, epoch): (NodeId, u64),
+        writes: &mut PendingWrites,
+        entry: &CommittedEntry,
+    ) -> Self {
         let Some(ours) = writes.in_flight.take_applied_entry(entry.index, entry.term) else {
-            return Self { own, ..Self::default() };
+            return Self { own, epoch, ..Self::default() };
         };
         writes.recycle(ours.batch.parts);
         Self {
             own,
+            epoch,
             messages: ours.messages,
             answered: Some((ours.answers, ours.since)),
             proposer: ours.batch.reply_handles.into_iter(),
@@ -121,13 +128,13 @@ impl ReplyRecipients {
     /// replay of the log therefore publishes nothing.
     pub(crate) fn note_messages(
         &mut self,
-        (writes, epoch): (&PendingWrites, u64),
         owner: ReplyDestination,
         messages: Vec<Message>,
+        writes: &PendingWrites,
     ) {
         if let ReplyDestination::Origin { node, forward } = owner
             && node == self.own
-            && writes.has_assigned(epoch, forward)
+            && writes.has_assigned(self.epoch, forward)
         {
             self.messages.extend(messages);
         }
