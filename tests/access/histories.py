@@ -11,7 +11,7 @@ from pathlib import Path
 from kit.certificates import PUBLIC
 from kit.polling import until
 from kit.process import Process
-from probes import COMMANDS, LOCAL, PASSWORDS, USERS, Grant, Prober, Route, listening_ports
+from probes import LOCAL, PASSWORDS, USERS, Grant, Prober, Route, listening_ports
 
 PLAIN_PORT, TLS_PORT, OWN_PORT_OFFSET = 6379, 6380, 1021
 STARTS = 3
@@ -88,10 +88,11 @@ def kept_passwords(prober: Prober, start: Start, grants: set[Grant]) -> list[str
     return [] if "any" in accepted else accepted
 
 
-def check_join(binary: Path, work: Path, grants: set[Grant]) -> int:
+def check_join(binary: Path, work: Path, prober: Prober, grants: set[Grant]) -> int:
     """A member can do everything, so a node without credentials may join only if a client without any can. Returns the number of refused joins."""
-    anonymous = {grant.action for grant in grants if grant.password is None and grant.route.transport != "certificate"}
-    if anonymous == set(COMMANDS):
+    # A client that manages users can obtain every permission. Deleting an unknown user changes nothing.
+    routes = {grant.route for grant in grants if grant.route.transport != "certificate"}
+    if any(prober.converse(route, "default", None, ["ACL DELUSER nobody"]) == [True] for route in routes):
         return 0
     nodes = []
     for port in listening_ports():
@@ -128,7 +129,7 @@ def check_start(prober: Prober, start: Start, programs: tuple[Path, Path], work:
         if applied:
             after = prober.grants(tls_ports, has_http=True)
         if is_first:
-            joins = check_join(programs[0].resolve(), work / "quorate", after)
+            joins = check_join(programs[0].resolve(), work / "quorate", prober, after)
         quorate.process.send_signal(start.stop)
         quorate.process.wait()
 

@@ -353,6 +353,12 @@ impl User {
         self.is_unrestricted() || !self.is_guest && self.selectors().any(Selector::allows_backups)
     }
 
+    /// Returns true if the user may run ACL SETUSER, and can therefore obtain every permission.
+    pub(super) fn may_set_users(&self) -> bool {
+        let args = OwnedArgs::new(["ACL", "SETUSER", "default"]);
+        self.check(command::spec(CommandId::Acl), args.as_args()).is_ok()
+    }
+
     /// Returns true if Redis would let the user run `command`, one of its administrative commands
     /// without keys that is not in the command table, such as SAVE or SHUTDOWN.
     pub fn may_administer_with(&self, command: &str) -> bool {

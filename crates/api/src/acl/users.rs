@@ -105,11 +105,12 @@ impl Users {
     }
 
     /// Returns the hashes of the passwords that admit a new node to a cluster without a secret, or
-    /// `None` if clients need no password either. `own` is the hash of this node's password.
+    /// `None` if a client without a password can do everything too. `own` is the hash of this
+    /// node's password.
     pub fn passwords_for_nodes(&self, own: Option<&str>) -> Option<Vec<String>> {
         let own = own.map(|digest| vec![digest.to_owned()]);
         let Some(default) = self.get(DEFAULT_USER).map(|known| &known.user) else { return own };
-        if Credentials::Nothing.holds_for(default) {
+        if Credentials::Nothing.holds_for(default) && default.may_set_users() {
             return own;
         }
         let root = self.get(ROOT).map(|known| &known.user).filter(|root| root.is_root());
@@ -478,7 +479,9 @@ mod tests {
     fn a_new_node_needs_the_password_that_a_client_needs() {
         let [node, stored, root] = ["node", "stored", "root"].map(|it| digest(it.as_bytes()));
         for (default, enabled, own, expected) in [
-            ("on nopass", 0, None, None),
+            ("on nopass +@all -set", 0, None, None),
+            ("on nopass ~* +@read", 0, None, Some(Vec::new())),
+            ("on nopass ~* +@all -@admin", 0, None, Some(Vec::new())),
             ("on nopass", 0, Some(&node), Some(vec![&node])),
             ("on >stored", 0, Some(&node), Some(vec![&stored])),
             ("off >stored", 0, Some(&node), Some(vec![&node])),
