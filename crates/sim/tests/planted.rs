@@ -141,6 +141,7 @@ const fn place(bug: PlantedBug) -> BugSearch {
     let everywhere =
         BugSearch { profile: None, families: Some("none"), seeds: 150, properties: CLIENTS };
     let pubsub = BugSearch { families: Some("pubsub"), ..everywhere };
+    let scripts = BugSearch { families: Some("scripts"), ..everywhere };
     let versioned = BugSearch::new("versioned", 60, &["watch"]);
     let groups = BugSearch::new("groups", 40, CLIENTS);
     match bug {
@@ -202,9 +203,7 @@ const fn place(bug: PlantedBug) -> BugSearch {
             BugSearch { families: None, properties: &["honest", "once", "order"], ..everywhere }
         }
         // A stale length of a log contradicts the order of the log's elements.
-        PlantedBug::RehearsalSkipsBarrier => {
-            BugSearch { families: Some("scripts"), properties: &["order"], ..everywhere }
-        }
+        PlantedBug::RehearsalSkipsBarrier => BugSearch { properties: &["order"], ..scripts },
         PlantedBug::GapIgnored => BugSearch { properties: &["delivered"], ..pubsub },
         PlantedBug::DoubtIgnored => BugSearch { profile: Some("doubt"), ..everywhere },
         PlantedBug::TimestampsAhead => {
