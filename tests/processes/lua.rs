@@ -177,3 +177,23 @@ fn a_full_store_commits_a_transaction_of_more_deletions_than_an_entry_takes() {
     let deleted: Vec<u64> = deletions.atomic().query(&mut client).unwrap();
     assert_eq!(deleted.iter().sum::<u64>(), 70_000);
 }
+
+/// A snapshot of the pieces would delay the reply, and Huey loses its jobs if the reply is late.
+#[test]
+fn a_staged_reply_reaches_a_follower_and_is_in_no_snapshot() {
+    let cluster = Cluster::with_stable_leader(3, &["--snapshot-log-size", "32mb"]);
+    let script = "local jobs = {} for i = 1, 60000 do jobs[i] = ('x'):rep(1200) .. i end \
+                  redis.call('incr', 'runs') return jobs";
+    let jobs: Vec<String> = cluster.ask(cluster.followers()[0], &["EVAL", script, "0"]);
+    let expected = (1..=60_000).map(|number| format!("{}{number}", "x".repeat(1200)));
+    assert!(jobs.into_iter().eq(expected), "the reply differs");
+    for node in 0..3 {
+        cluster.wait_for_log(node, "snapshot made");
+        let log = cluster.log_text(node);
+        for line in log.lines().filter(|line| line.contains("snapshot made")) {
+            let bytes = line.split_once("bytes=").and_then(|(_, rest)| rest.split(' ').next());
+            let bytes: u64 = bytes.and_then(|it| it.parse().ok()).expect(line);
+            assert!(bytes < 1 << 20, "{line}");
+        }
+    }
+}

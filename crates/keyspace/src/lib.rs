@@ -77,7 +77,7 @@ pub use store::meter::WorkDone;
 pub use store::once::{ONCE_BYTES_MAX, ONCE_RECORDS_MAX, ONCE_WINDOW_MS};
 pub use store::usage::AccessTable;
 pub use system::housekeep::CleanupResult;
-pub use system::staging::staged_object;
+pub use system::staging::{StagedRequest, staged_object};
 pub use system::watch::WatchRef;
 pub use system::{functions, scripts};
 pub use versioned::VERSIONED_KEYS;

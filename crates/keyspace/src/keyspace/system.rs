@@ -52,13 +52,18 @@ impl Keyspace {
         self.store.system.databases.get().clock_offset
     }
 
-    /// Removes and returns the staged request that STAGE.RUN or STAGE.EXEC names in `args`, unless
-    /// it has been dropped. The caller decodes and executes the request, so the command itself
+    /// Removes and returns the staged request that STAGE.RUN or STAGE.EXEC names in `args`. A
+    /// dropped request is empty. The caller decodes and executes the request, so the command itself
     /// takes no position in its entry.
     ///
     /// # Errors
     /// The engine failed. [`EngineError::Deferred`] on the event loop.
-    pub fn take_staged(&mut self, args: Args<'_>) -> Result<Option<Vec<u8>>, EngineError> {
+    pub fn take_staged(&mut self, args: Args<'_>) -> Result<staging::StagedRequest, EngineError> {
         staging::take(&mut self.store, args)
+    }
+
+    /// The size of the staged requests, which leave the state when they are executed.
+    pub fn staged_bytes(&self) -> u64 {
+        self.store.system.staged_bytes
     }
 }

@@ -3,11 +3,11 @@
 
 use std::borrow::Cow;
 
-use bytes::Bytes;
+use bytes::{Buf, Bytes};
 use quorate_api::limits::NESTING_MAX;
 use quorate_api::{ErrorCode, Reply};
 
-use crate::layout::codec::{Decoder, put_slice};
+use crate::layout::codec::put_slice;
 
 /// The tags of the kinds of replies. They are stored, so never change or reuse one.
 const OK: u8 = 1;
@@ -108,79 +108,74 @@ fn put_items(
 }
 
 /// Decodes a reply that fills all of `bytes`. `None` if [`encode`] can't have written them.
-pub fn decode(bytes: &[u8]) -> Option<Reply> {
-    decode_within(bytes, None)
+pub fn decode(mut bytes: &[u8]) -> Option<Reply> {
+    read(&mut bytes).filter(|_| bytes.is_empty())
 }
 
-/// Like [`decode`]. If `bytes` lie within an `owner`, the reply's strings share that buffer.
-pub fn decode_within(bytes: &[u8], owner: Option<&Bytes>) -> Option<Reply> {
-    let mut decoder = Decoder::new(bytes);
-    let reply = decode_nested(&mut decoder, owner, LEVELS_MAX)?;
-    decoder.is_empty().then_some(reply)
+/// Decodes the reply at the front of `input`. The reply's strings share the memory of a buffer
+/// that permits it.
+pub fn read(input: &mut impl Buf) -> Option<Reply> {
+    read_nested(input, LEVELS_MAX)
 }
 
-fn decode_nested(
-    decoder: &mut Decoder<'_>,
-    owner: Option<&Bytes>,
-    nesting: usize,
-) -> Option<Reply> {
+fn read_nested(input: &mut impl Buf, nesting: usize) -> Option<Reply> {
     let nesting = nesting.checked_sub(1)?;
-    let reply = match decoder.u8()? {
+    let reply = match input.try_get_u8().ok()? {
         OK => Reply::Ok,
-        SIMPLE => Reply::Simple(text(decoder)?),
+        SIMPLE => Reply::Simple(text(input)?),
         ERROR => {
-            let code = ErrorCode::from_u8(decoder.u8()?)?;
-            Reply::error(code, text(decoder)?)
+            let code = ErrorCode::from_u8(input.try_get_u8().ok()?)?;
+            Reply::error(code, text(input)?)
         }
-        INT => Reply::Int(decoder.u64()?.cast_signed()),
-        BULK if let Some(owner) = owner => Reply::Bulk(owner.slice_ref(decoder.slice()?)),
-        BULK => Reply::bulk(decoder.slice()?),
+        INT => Reply::Int(input.try_get_i64().ok()?),
+        BULK => Reply::Bulk(string(input)?),
         NIL => Reply::Nil,
         NIL_ARRAY => Reply::NilArray,
-        ARRAY => Reply::Array(items(decoder, owner, 1, nesting)?),
+        ARRAY => Reply::Array(items(input, 1, nesting)?),
         MAP => {
             let mut pairs = Vec::new();
-            let mut flat = items(decoder, owner, 2, nesting)?.into_iter();
+            let mut flat = items(input, 2, nesting)?.into_iter();
             while let (Some(key), Some(value)) = (flat.next(), flat.next()) {
                 pairs.push((key, value));
             }
             Reply::Map(pairs)
         }
-        SET => Reply::Set(items(decoder, owner, 1, nesting)?),
-        DOUBLE => Reply::Double(f64::from_bits(decoder.u64()?)),
-        BOOL => Reply::Bool(match decoder.u8()? {
+        SET => Reply::Set(items(input, 1, nesting)?),
+        DOUBLE => Reply::Double(input.try_get_f64().ok()?),
+        BOOL => Reply::Bool(match input.try_get_u8().ok()? {
             0 => false,
             1 => true,
             _ => return None,
         }),
         VERBATIM => {
-            let format = decoder.take(3)?.try_into().ok()?;
-            Reply::Verbatim(format, Bytes::copy_from_slice(decoder.slice()?))
+            let mut format = [0; 3];
+            input.try_copy_to_slice(&mut format).ok()?;
+            Reply::Verbatim(format, string(input)?)
         }
         _ => return None,
     };
     Some(reply)
 }
 
-fn items(
-    decoder: &mut Decoder<'_>,
-    owner: Option<&Bytes>,
-    each: u64,
-    nesting: usize,
-) -> Option<Vec<Reply>> {
+fn items(input: &mut impl Buf, each: u64, nesting: usize) -> Option<Vec<Reply>> {
     // The count is not trusted, so no memory is reserved for it: each element must really be there.
-    let count = u64::from(decoder.u32()?) * each;
-    (0..count).map(|_| decode_nested(decoder, owner, nesting)).collect()
+    let count = u64::from(input.try_get_u32().ok()?) * each;
+    (0..count).map(|_| read_nested(input, nesting)).collect()
 }
 
-fn text(decoder: &mut Decoder<'_>) -> Option<Cow<'static, str>> {
-    let text = std::str::from_utf8(decoder.slice()?).ok()?;
-    Some(Cow::Owned(text.to_owned()))
+fn string(input: &mut impl Buf) -> Option<Bytes> {
+    let length = usize::try_from(input.try_get_u32().ok()?).ok()?;
+    (length <= input.remaining()).then(|| input.copy_to_bytes(length))
+}
+
+fn text(input: &mut impl Buf) -> Option<Cow<'static, str>> {
+    String::from_utf8(string(input)?.into()).ok().map(Cow::Owned)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::StagedRequest;
 
     fn encoded(reply: &Reply) -> Vec<u8> {
         let mut bytes = Vec::new();
@@ -226,6 +221,26 @@ mod tests {
             assert_eq!(encoded(&reply), bytes, "{reply:?}");
             assert_eq!(decode(bytes), Some(reply));
         }
+    }
+
+    #[test]
+    fn a_reply_is_read_from_pieces_of_any_size() {
+        let reply = Reply::Array(every_kind().into_iter().map(|(reply, _)| reply).collect());
+        let bytes = [&encoded(&reply)[..], b"rest"].concat();
+        for size in 1..=bytes.len() {
+            let mut pieces: StagedRequest =
+                bytes.chunks(size).map(Bytes::copy_from_slice).collect();
+            assert_eq!(read(&mut pieces).as_ref(), Some(&reply), "pieces of {size}");
+            assert_eq!(pieces.into_bytes(), &b"rest"[..]);
+        }
+    }
+
+    #[test]
+    fn a_string_within_a_piece_is_not_copied() {
+        let piece = Bytes::from(encoded(&Reply::bulk(b"job")));
+        let mut pieces = StagedRequest::from_iter([Bytes::new(), piece.clone()]);
+        let Some(Reply::Bulk(job)) = read(&mut pieces) else { panic!("expected a string") };
+        assert!(piece.as_ptr_range().contains(&job.as_ptr()));
     }
 
     #[test]

@@ -12,6 +12,7 @@
 //! removed after STAGE.DROP, or if no piece arrives within a timeout. [`crate::plan::staging`]
 //! computes the pieces of a collection. A request is a transaction, or the effects of a script.
 
+mod request;
 #[cfg(test)]
 mod tests;
 
@@ -20,6 +21,7 @@ use std::ops::ControlFlow;
 use quorate_api::{Args, CommandId as Id, Kind, Reply, command};
 use quorate_engine::{EngineError, FoundValue};
 
+pub use self::request::StagedRequest;
 use crate::context::applying::WriteContext;
 use crate::context::number;
 use crate::context::stop::{EarlyExit, Outcome};
@@ -129,18 +131,19 @@ pub(crate) fn append(on: &mut WriteContext<'_>, args: Args<'_>) -> Outcome {
 }
 
 /// Implements [`crate::Keyspace::take_staged`].
-pub(crate) fn take(store: &mut Store, args: Args<'_>) -> Result<Option<Vec<u8>>, EngineError> {
+pub(crate) fn take(store: &mut Store, args: Args<'_>) -> Result<StagedRequest, EngineError> {
     store.meter().require_unlimited()?;
-    let Some(object) = number::parse_u64(args.at(OBJECT)) else { return Ok(None) };
+    let dropped = StagedRequest::default();
+    let Some(object) = number::parse_u64(args.at(OBJECT)) else { return Ok(dropped) };
     let progress = Progress::load(store.engine(), object)?;
-    let Some(progress) = progress.filter(|it| it.bytes > 0) else { return Ok(None) };
-    let mut bytes = Vec::with_capacity(usize::try_from(progress.bytes).unwrap_or(0));
-    for number in 0..progress.pieces {
+    let Some(progress) = progress.filter(|it| it.bytes > 0) else { return Ok(dropped) };
+    let piece = |number: u64| {
         let piece = store.engine().get(space::sub(object, &number.to_be_bytes()).as_slice())?;
-        bytes.extend_from_slice(&piece.ok_or_else(|| damaged("staged request"))?);
-    }
+        piece.map(FoundValue::into_bytes).ok_or_else(|| damaged("staged request"))
+    };
+    let request = (0..progress.pieces).map(piece).collect::<Result<_, _>>()?;
     give_up(store, object)?;
-    Ok(Some(bytes))
+    Ok(request)
 }
 
 /// STAGE.PUBLISH object pieces command db replace record versions destination numkeys source

@@ -103,30 +103,8 @@ pub(crate) fn put_tried(
     (count, calls): (usize, &[u8]),
 ) {
     out.reserve(reply.len() + calls.len() + 16);
-    put_before_reply(out, reply.len(), messages);
-    out.extend_from_slice(reply);
-    put_after_reply(out, messages, (count, calls));
-}
-
-/// Like [`put_tried`], but builds the part in the buffer of a large `reply`.
-pub(crate) fn into_tried(
-    mut reply: Vec<u8>,
-    messages: &[Message],
-    calls: (usize, &[u8]),
-) -> Vec<u8> {
-    let mut before = Vec::new();
-    put_before_reply(&mut before, reply.len(), messages);
-    reply.splice(..0, before);
-    put_after_reply(&mut reply, messages, calls);
-    reply
-}
-
-fn put_before_reply(out: &mut Vec<u8>, reply_bytes: usize, messages: &[Message]) {
     out.push(if messages.is_empty() { TRIED } else { TRIED_MESSAGES });
-    put_varint(out, reply_bytes as u64);
-}
-
-fn put_after_reply(out: &mut Vec<u8>, messages: &[Message], (count, calls): (usize, &[u8])) {
+    put_bytes(out, reply);
     if !messages.is_empty() {
         let mut encoded = Vec::new();
         for Message { topic, payload } in messages {
@@ -629,13 +607,8 @@ impl<'a> PartDecoder<'a> {
     }
 
     /// Decodes the script reply that is logged in a [`Part::Tried`].
-    /// The reply shares the buffer `owner`, which must hold the decoder's bytes.
-    pub(crate) fn reply(
-        &self,
-        reply: Span,
-        owner: Option<&bytes::Bytes>,
-    ) -> Result<Reply, EntryDecodeError> {
-        reply_codec::decode_within(self.slice(reply), owner).ok_or_else(|| self.wrong("reply"))
+    pub(crate) fn reply(&self, reply: Span) -> Result<Reply, EntryDecodeError> {
+        reply_codec::decode(self.slice(reply)).ok_or_else(|| self.wrong("reply"))
     }
 
     /// Decodes the messages that are logged in a [`Part::Tried`].

@@ -1,12 +1,11 @@
 //! Executes the commands of an entry on a keyspace, either for the state machine or speculatively
 //! on the leader.
 
-use bytes::Bytes;
 use quorate_api::command::Flags;
 use quorate_api::{CommandId, Message, Reply, Span, Watch};
 use quorate_consensus::planted::{self, PlantedBug};
 use quorate_engine::EngineError;
-use quorate_keyspace::{Keyspace, WatchRef};
+use quorate_keyspace::{Keyspace, WatchRef, reply_codec};
 
 use crate::encoding::entry::{Command, Part, PartDecoder};
 use crate::state::error::ApplyError;
@@ -39,12 +38,13 @@ pub(crate) fn apply(
 ) -> Result<Reply, ApplyError> {
     match part {
         Part::Command(one) if one.spec.id == CommandId::StageRun => {
-            let effects = Bytes::from(keyspace.take_staged(parts.args(one))?.unwrap_or_default());
-            let mut staged = PartDecoder::bare(&effects, Vec::new());
-            match staged.next()? {
-                Some(Part::Tried { reply, messages, commands }) => {
+            let mut effects = keyspace.take_staged(parts.args(one))?;
+            let (reply, rest) = (reply_codec::read(&mut effects), effects.into_bytes());
+            let mut staged = PartDecoder::bare(&rest, Vec::new());
+            match (reply, staged.next()?) {
+                (Some(reply), Some(Part::Tried { messages, commands, .. })) => {
                     apply_effects(keyspace, &staged, (&commands, messages), published)?;
-                    Ok(staged.reply(reply, Some(&effects))?)
+                    Ok(reply)
                 }
                 _ => Err(staged.wrong("expected the effects of a script").into()),
             }
@@ -56,7 +56,7 @@ pub(crate) fn apply(
         }
         Part::Tried { reply, messages, commands } => {
             apply_effects(keyspace, parts, (commands, *messages), published)?;
-            Ok(parts.reply(*reply, None)?)
+            Ok(parts.reply(*reply)?)
         }
         Part::Once { .. } | Part::Origin { .. } | Part::Housekeep(_) | Part::Attempt { .. } => {
             unreachable!("nobody waits for it")

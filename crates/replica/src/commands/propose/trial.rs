@@ -494,7 +494,9 @@ impl<'a, 's, 'c, 't> TrialState<'a, 's, 'c, 't> {
             AbortReason::Full => self.outgrows(too_much(space)),
         })?;
         // The client's node publishes the messages, so that they stay in order with its PUBLISH.
-        let messages = if self.is_forwarded() && self.inputs.format >= entry::MESSAGES_FORMAT {
+        // A shard router, whose requests have a scope, needs them together with the reply.
+        let is_relayed = self.is_forwarded() || parts.conditions().scope.is_some();
+        let messages = if is_relayed && self.inputs.format >= entry::MESSAGES_FORMAT {
             self.calls.borrow_mut().messages.split_off(earlier_messages)
         } else {
             Vec::new()
@@ -514,8 +516,9 @@ impl<'a, 's, 'c, 't> TrialState<'a, 's, 'c, 't> {
             return Err(TrialStopReason::Unmarked);
         }
         if self.inputs.is_large {
-            let reply = std::mem::take(&mut self.reply);
-            let effects = entry::into_tried(reply, &messages, (calls.count, &calls.out));
+            // The reply precedes the part, so that replicas can decode it without joining pieces.
+            let mut effects = std::mem::take(&mut self.reply);
+            entry::put_tried(&mut effects, &[], &messages, (calls.count, &calls.out));
             let (timestamp_ms, ..) = PartDecoder::of_entry(self.input, Vec::new())?;
             let first = calls.keyspace.applied() + 1;
             let pieces = Pieces::new(first, timestamp_ms, parts.conditions(), effects);
@@ -533,9 +536,13 @@ impl<'a, 's, 'c, 't> TrialState<'a, 's, 'c, 't> {
         self.scope = scope;
         match part {
             Part::Command(command) if command.spec.id == CommandId::StageExec => {
+                // The transaction exceeds an entry, so an ordinary trial would usually be wasted.
+                if self.inputs.large.is_some() && !self.inputs.is_large {
+                    return Err(AbortReason::Full);
+                }
                 let staged = self.calls.borrow_mut().keyspace.take_staged(parts.args(command))?;
-                let mut parts =
-                    PartDecoder::bare(staged.as_deref().unwrap_or_default(), Vec::new());
+                let staged = staged.into_bytes();
+                let mut parts = PartDecoder::bare(&staged, Vec::new());
                 match parts.next() {
                     Ok(Some(part @ Part::Transaction { .. })) => self.execute(&parts, &part),
                     _ => Err(AbortReason::Refused(Reply::Error(ReplyError::own(DROPPED)))),

@@ -78,10 +78,14 @@ impl SnapshotBuilder {
         let stats = on.keyspace().engine().stats();
         let state_bytes = stats.payload_bytes;
         let usual_bytes = on.settings.snapshot_log_bytes;
+        // A snapshot would delay a staged request, and store pieces that are about to be removed.
+        let staged_bytes = on.keyspace().staged_bytes();
+        let lasting_bytes = log_bytes.max(self.replay_bytes).saturating_sub(staged_bytes);
+        let sizes = LogAndStateSizes { log_bytes, state_bytes, usual_bytes };
         // A snapshot is also due at half of the log's disk space, which leaves space for the
         // entries that are written while the snapshot is made.
-        let has_grown = log_bytes.max(self.replay_bytes) > usual_bytes.max(state_bytes)
-            || self.pace.is_due(now, LogAndStateSizes { log_bytes, state_bytes, usual_bytes })
+        let has_grown = lasting_bytes > usual_bytes.max(state_bytes)
+            || (self.pace.is_due(now, sizes) && staged_bytes == 0)
             || (log_bytes > on.disk_share.log_bytes() / 2 && !on.disk_share.is_short());
         // A snapshot that does not fit fills the disk during each attempt, so retry less often. It
         // may still fit, because the superuser has reserved space that is not reported as free.
