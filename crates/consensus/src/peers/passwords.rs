@@ -14,9 +14,9 @@ use super::nonce::Nonce;
 use super::{Hello, NodeInfo, PeerAdmissionPolicy, Secret};
 
 /// The reason with which a node refuses a connection from a stranger.
-pub(super) const UNKNOWN_DIALLER: &str = "the peer admits only nodes that know its password: start \
-    this node with the current password of the user default, or give all nodes the same cluster \
-    secret";
+pub(super) const UNKNOWN_DIALLER: &str = "the peer admits only nodes that know its password: give \
+    all nodes the same cluster secret or, if the user default has a password, start this node with \
+    that password";
 /// The reason with which a node refuses a stranger that it has connected to.
 pub(super) const UNKNOWN_ACCEPTOR: &str = "the peer does not know this node's password: give both \
     nodes the same password or cluster secret, and upgrade the peer if it runs 0.6.0";
