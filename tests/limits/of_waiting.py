@@ -8,8 +8,8 @@ from .of_connections import need_files
 from .trial import Trial, chunks, names, pieces, until
 from .wire import Resp, checked, readable
 
-# The overhead in bytes that is counted for a blocked command, each of its keys, a tracked key, a prefix and a subscription.
-BLOCKED_BYTES, BLOCKED_KEY_BYTES, TRACKED_BYTES, PREFIX_BYTES, SUBSCRIPTION_BYTES = 512, 256, 144, 256, 256
+# The overhead in bytes that is counted for a blocked command, each of its keys, a tracked key and a subscription.
+BLOCKED_BYTES, BLOCKED_KEY_BYTES, TRACKED_BYTES, SUBSCRIPTION_BYTES = 512, 256, 144, 256
 
 
 def block(t: Trial, parts: Sequence[int]) -> None:
@@ -140,9 +140,10 @@ def many_long_prefixes(t: Trial, size: int) -> None:
     assert link.read() == [b"invalidate", [prefixes[-1]]]
 
 
-@stated.PREFIX_BYTES.case("OVERLOADED", step=PREFIX_BYTES + 8, shards=DIVIDED)
+@stated.SUBSCRIPTION_BYTES.case("OVERLOADED", step=4 * KIB, shards=DIVIDED)
 def many_prefixes_of_a_node(t: Trial, size: int) -> None:
-    prefixes = names(size // (PREFIX_BYTES + 8))
+    await_no_subscriptions(t)
+    prefixes = names(size // (4 * KIB), 4 * KIB - SUBSCRIPTION_BYTES)
     links = [broadcast(t, some) for some in chunks(prefixes, stated.PREFIXES.size)]
     t.ask("SET", prefixes[-1], "v")
     assert links[-1].read() == [b"invalidate", [prefixes[-1]]]
@@ -179,7 +180,8 @@ def subscribe(t: Trial, kind: str, topics: Sequence[bytes], is_slow: bool = Fals
 
 
 def await_no_subscriptions(t: Trial) -> None:
-    until("the last trial's subscriptions have ended", lambda: t.info("pubsub_channels") + t.info("pubsub_patterns") == 0)
+    counts = "pubsub_channels", "pubsub_patterns", "tracking_total_prefixes"
+    until("the last trial's subscriptions have ended", lambda: not any(map(t.info, counts)))
     t.start()
 
 

@@ -27,8 +27,6 @@ pub const TRACKED_KEYS_DEFAULT: usize = 1_000_000;
 pub const TRACKED_BYTES_MAX: usize = 64 * 1024 * 1024;
 /// The maximum number of prefixes that one connection can track.
 pub const TRACKED_PREFIXES_MAX: usize = 1024;
-/// The memory limit for the tracked prefixes of all connections of a node.
-pub const TRACKED_PREFIX_BYTES_MAX: usize = 16 * 1024 * 1024;
 /// One connection may queue the node's limit for invalidations divided by this, so that a few slow
 /// clients do not empty the caches of the others.
 const CONNECTION_DIVISOR: usize = 8;

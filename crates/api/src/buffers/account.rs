@@ -28,7 +28,7 @@ pub enum Consumer {
     Invalidations,
     /// Blocked commands.
     BlockedCommands,
-    /// Pub/sub subscriptions.
+    /// Pub/sub subscriptions, and the prefixes of `CLIENT TRACKING BCAST`.
     Subscriptions,
     /// Watchers of versioned keys, and their streams.
     Watchers,

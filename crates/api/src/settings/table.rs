@@ -51,11 +51,11 @@ pub const MAX_MEMORY: Definition = Definition::flag(
     "SIZE",
     "The memory limit for the data. Above the limit, the cluster rejects writes that add data, or \
      evicts keys according to --max-memory-policy. The lowest limit among the members that use the \
-     memory engine applies to the whole cluster. With either engine, this setting also limits the \
-     memory for large replies and for the results of COPY and of STORE commands such as \
-     SUNIONSTORE. Minimum: 1mb. Default: three quarters of the host's memory or of the cgroup \
-     limit, whichever is lower. A flag, variable or configuration file can also specify a \
-     percentage of that memory, such as 50%.",
+     memory engine applies to the whole cluster. With either engine, this setting also sizes the \
+     clients' buffer pool, and limits the memory for large replies and for the results of COPY \
+     and of STORE commands such as SUNIONSTORE. Minimum: 1mb. Default: three quarters of the \
+     host's memory or of the cgroup limit, whichever is lower. A flag, variable or configuration \
+     file can also specify a percentage of that memory, such as 50%.",
     Target::Node(Field {
         get: |live| if live.max_memory_bytes == u64::MAX { 0 } else { live.max_memory_bytes },
         set: |live, bytes| live.max_memory_bytes = if bytes == 0 { u64::MAX } else { bytes },

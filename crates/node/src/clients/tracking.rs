@@ -15,7 +15,6 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use bytes::Bytes;
-use quorate_api::Error;
 use quorate_api::tracking::{Invalidation, Invalidations, TRACKED_BYTES_MAX, TrackingStats};
 use quorate_consensus::ResourceShare;
 use quorate_consensus::planted::{self, PlantedBug};
@@ -26,6 +25,7 @@ use quorate_replica::effects::KeyChanges;
 
 use self::freshness::Freshness;
 use self::prefixes::Prefixes;
+pub(crate) use self::prefixes::prefix_bytes;
 use self::table::Table;
 
 /// Identifies a connection that has enabled tracking. IDs are never reused.
@@ -101,12 +101,9 @@ impl Tracking {
         self.table.keys_max = keys_max;
     }
 
-    /// Limits this member's tracking memory to `share` of the node's limits. A shard's prefix limit
-    /// is not reduced: only the root group can reject a client's prefixes, so a shard must accept
-    /// every prefix that a root group member has accepted, possibly under a larger share.
-    pub(crate) fn keep_to(&mut self, share: ResourceShare, is_shard: bool) {
+    /// Limits this member's tracking memory to `share` of the node's limits.
+    pub(crate) fn keep_to(&mut self, share: ResourceShare) {
         self.table.bytes_max = share.of(TRACKED_BYTES_MAX);
-        self.prefixes.share = if is_shard { ResourceShare::WHOLE } else { share };
     }
 
     pub(crate) fn register(&mut self, queue: Rc<Invalidations>) -> ClientId {
@@ -128,12 +125,11 @@ impl Tracking {
         }
     }
 
-    pub(crate) fn add_prefixes(&mut self, id: ClientId, prefixes: &[Bytes]) -> Result<(), Error> {
-        self.prefixes.add(id, prefixes)?;
+    pub(crate) fn add_prefixes(&mut self, id: ClientId, prefixes: &[Bytes]) {
+        self.prefixes.add(id, prefixes);
         if let Some(client) = self.clients.get_mut(&id) {
             client.prefixes.extend_from_slice(prefixes);
         }
-        Ok(())
     }
 
     /// Records that client `id` is about to read `keys`, so that it is notified when they change.

@@ -5,10 +5,11 @@ use std::rc::Rc;
 
 use bytes::Bytes;
 use quorate_api::Error;
+use quorate_api::buffers::{Charge, Consumer};
 use quorate_api::tracking::{Invalidations, Tracker};
 use quorate_replica::SharedSession;
 
-use crate::clients::tracking::ClientId;
+use crate::clients::tracking::{ClientId, prefix_bytes};
 use crate::driver::Driver;
 
 /// The handle of one connection that has enabled tracking. Dropping the handle disables tracking.
@@ -16,6 +17,7 @@ pub(crate) struct NodeTracker {
     driver: Rc<RefCell<Driver>>,
     session: SharedSession,
     id: ClientId,
+    prefixes: Charge,
 }
 
 impl NodeTracker {
@@ -24,9 +26,11 @@ impl NodeTracker {
         session: &SharedSession,
         queue: Rc<Invalidations>,
     ) -> Self {
-        let Driver { tracking, replica, .. } = &mut *driver.borrow_mut();
+        let Driver { tracking, replica, local, .. } = &mut *driver.borrow_mut();
         replica.record_all_changes(true);
-        Self { driver: Rc::clone(driver), session: session.clone(), id: tracking.register(queue) }
+        let prefixes = local.config.buffers.account_of(Consumer::Subscriptions).charge(0);
+        let id = tracking.register(queue);
+        Self { driver: Rc::clone(driver), session: session.clone(), id, prefixes }
     }
 }
 
@@ -36,7 +40,15 @@ impl Tracker for NodeTracker {
     }
 
     fn add_prefixes(&mut self, prefixes: &[Bytes]) -> Result<(), Error> {
-        self.driver.borrow_mut().tracking.add_prefixes(self.id, prefixes)
+        let Driver { tracking, local, .. } = &mut *self.driver.borrow_mut();
+        let bytes = prefix_bytes(prefixes);
+        // Only the root group's refusal reaches the client, so a shard accepts every prefix.
+        if !local.is_shard() {
+            self.prefixes.account().check_lasting(bytes)?;
+        }
+        self.prefixes.set(self.prefixes.bytes() + bytes);
+        tracking.add_prefixes(self.id, prefixes);
+        Ok(())
     }
 
     fn hear_own_writes(&mut self, is_enabled: bool) {

@@ -4,9 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use quorate_api::Error;
-use quorate_api::tracking::{Invalidation, TRACKED_PREFIX_BYTES_MAX};
-use quorate_consensus::ResourceShare;
+use quorate_api::tracking::Invalidation;
 
 use super::{ClientId, LimitExceeded, StepCounter};
 
@@ -26,11 +24,10 @@ pub(super) struct Prefixes {
     listeners: BTreeMap<Bytes, BTreeSet<ClientId>>,
     /// The number of tracked prefixes of each length. A changed key is looked up once per length.
     lengths: BTreeMap<usize, usize>,
-    bytes: usize,
-    pub(super) share: ResourceShare,
 }
 
-fn weight(prefixes: &[Bytes]) -> usize {
+/// Returns the memory that `prefixes` take from the buffer pool.
+pub(crate) fn prefix_bytes(prefixes: &[Bytes]) -> usize {
     prefixes.iter().map(|prefix| prefix.len() + PREFIX_BYTES).sum()
 }
 
@@ -39,14 +36,7 @@ impl Prefixes {
         self.listeners.len()
     }
 
-    /// Registers all of `prefixes` for client `id`, or none if they would exceed the memory limit.
-    pub(super) fn add(&mut self, id: ClientId, prefixes: &[Bytes]) -> Result<(), Error> {
-        if self.bytes + weight(prefixes) > self.share.of(TRACKED_PREFIX_BYTES_MAX) {
-            let reason =
-                "the clients of this node track too many prefixes; use fewer or shorter prefixes";
-            return Err(Error::Overloaded { reason: reason.into() });
-        }
-        self.bytes += weight(prefixes);
+    pub(super) fn add(&mut self, id: ClientId, prefixes: &[Bytes]) {
         for prefix in prefixes {
             let listeners = self.listeners.entry(prefix.clone()).or_default();
             if listeners.is_empty() {
@@ -54,13 +44,9 @@ impl Prefixes {
             }
             listeners.insert(id);
         }
-        Ok(())
     }
 
     pub(super) fn remove(&mut self, id: ClientId, prefixes: &[Bytes]) {
-        let removed_bytes = weight(prefixes);
-        assert!(self.bytes >= removed_bytes, "the total includes every client's prefixes");
-        self.bytes -= removed_bytes;
         for prefix in prefixes {
             let Some(listeners) = self.listeners.get_mut(prefix) else { continue };
             listeners.remove(&id);

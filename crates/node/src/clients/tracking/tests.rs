@@ -47,8 +47,8 @@ fn a_reader_is_invalidated_once_and_a_noloop_writer_stays_tracked() {
 fn a_noloop_broadcast_omits_only_keys_that_no_other_client_has_written() {
     let mut tracking = Tracking::default();
     let [(one, one_queue), (other, other_queue)] = [(); 2].map(|()| register(&mut tracking));
-    tracking.add_prefixes(one, &["a".into(), "bb".into()]).unwrap();
-    tracking.add_prefixes(other, &["".into()]).unwrap();
+    tracking.add_prefixes(one, &["a".into(), "bb".into()]);
+    tracking.add_prefixes(other, &["".into()]);
     let own = Some(one);
     tracking.changed(&written(&[("a1", own), ("a2", own), ("a2", None), ("b", None), ("bb", own)]));
     assert_eq!([received(&one_queue), received(&other_queue)], ["a2", "a1 a2 b bb"]);

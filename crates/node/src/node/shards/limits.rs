@@ -21,7 +21,7 @@ impl Node {
     /// shard members in [`Node::config_of_shard`].
     pub fn share_process(&self, neighbours: NodeUsageCounters) {
         let Driver { local, replica, tracking, health, .. } = &mut *self.driver.borrow_mut();
-        tracking.keep_to(local.config.share, local.is_shard());
+        tracking.keep_to(local.config.share);
         replica.share_process(neighbours, !local.is_shard());
         health.gossip.update_replica(replica);
     }
@@ -117,7 +117,7 @@ impl Driver {
             if let Some(peers) = &membership.addresses.peers {
                 peers.keep_to(share);
             }
-            tracking.keep_to(share, local.is_shard());
+            tracking.keep_to(share);
         }
         let isolation = &health.isolation;
         let is_catching_up = isolation.catching_up.has(replica, replica.node());
