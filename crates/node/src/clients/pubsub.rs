@@ -18,6 +18,8 @@ mod mailbox;
 mod reports;
 pub(crate) mod root_hub;
 mod route;
+mod run;
+mod script_messages;
 mod sources;
 mod table;
 #[cfg(test)]
@@ -36,7 +38,6 @@ use quorate_env::Mono;
 use quorate_replica::Replica;
 use quorate_replica::frames::{Frame, put_topic};
 
-use self::delivery::Origin;
 use self::feed::Feed;
 use self::hub::SubscriptionUpdates;
 use self::root_hub::RootHub;
@@ -109,17 +110,17 @@ impl Hub {
     /// Handles a pub/sub frame that has arrived on the link from `hop`.
     pub(crate) fn receive(&self, replica: &Replica, hop: NodeId, frame: Frame) {
         match frame {
-            Frame::FeedMessage { from, to, .. } | Frame::FeedControl { from, to, .. }
+            Frame::FeedRun { from, to, .. } | Frame::FeedControl { from, to, .. }
                 if to != replica.node() =>
             {
                 // A frame takes at most one detour. The two ends repair a loss.
                 let _is_sent = from == hop && try_send(replica, to, &frame);
             }
-            Frame::FeedMessage { from, feed, number, message, .. } => {
+            Frame::FeedRun { from, feed, first, run, .. } => {
                 let state = &mut *self.0.borrow_mut();
-                let has_space = state.has_space(Origin::Remote, &message);
-                if state.sources.accept(replica, from, (feed, number), has_space) {
-                    state.push_remote(detached(message));
+                if let Some(duplicates) = state.sources.admit(replica, from, feed, first) {
+                    let (count, is_full) = state.push_all_remote(run::unpack(run).skip(duplicates));
+                    state.sources.advance(replica, from, count, is_full);
                 }
             }
             Frame::FeedControl { from, body, .. } => {
@@ -166,7 +167,7 @@ impl Hub {
         is_idle && state.feed.close(replica)
     }
 
-    /// Delivers queued messages, and exchanges subscriber counts with the other members. Runs at
+    /// Delivers and sends messages, and exchanges subscriber counts with the other members. Runs at
     /// the end of each event loop iteration.
     pub(crate) fn end_turn(&self, local: &LocalNode, replica: &Replica, cx: &Context<'_>) {
         self.clear_waker();
@@ -176,7 +177,7 @@ impl Hub {
             | self.serve_shards(replica, cx.waker())
             | self.deliver_queued(&forwarder(replica), &mut Context::from_waker(cx.waker()))
             | self.collect_garbage()
-            | self.0.borrow_mut().feed.send_unsent(replica);
+            | self.0.borrow_mut().feed.flush(replica);
         self.submit_jobs(&*local.env.tasks);
         let updates = self.take_updates(cx.waker());
         if has_more || self.has_full_syncs() {

@@ -73,9 +73,10 @@ pub enum Frame {
     AdminAnswer { number: u64, answer: Bytes },
     /// A Pub/Sub message for the receiver's subscribers, while a member runs 0.6.0.
     Publish { message: Message },
-    /// The Pub/Sub message `number` of the process `feed`. A member other than `to` relays it.
-    FeedMessage { from: NodeId, to: NodeId, feed: u64, number: u64, message: Message },
-    /// The progress in a sequence of [`Frame::FeedMessage`], encoded by the node.
+    /// Pub/Sub messages of the process `feed`, numbered from `first`. A member other than `to`
+    /// relays the frame.
+    FeedRun { from: NodeId, to: NodeId, feed: u64, first: u64, run: MessageRun },
+    /// The progress in a sequence of [`Frame::FeedRun`], encoded by the node.
     FeedControl { from: NodeId, to: NodeId, body: Bytes },
     /// The sender's Pub/Sub subscriber counts, encoded by the node. If `is_first` is set, they
     /// replace all counts that the sender has reported before.
@@ -118,6 +119,15 @@ pub enum Frame {
     Report { report: Bytes },
     /// From the root group's leader: the load and shard reports of all nodes.
     Table { table: Bytes },
+}
+
+/// The consecutive Pub/Sub messages in a [`Frame::FeedRun`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct MessageRun {
+    /// Small messages, encoded by the node.
+    pub packed: Bytes,
+    /// A last message, which is not packed because it is expensive to copy.
+    pub large: Option<Box<Message>>,
 }
 
 /// Why a forwarded batch was not proposed. The discriminants are the tags in [`Frame::Refused`].
@@ -227,9 +237,7 @@ impl Frame {
             Self::Tickets { .. } => head(16, &[]),
             Self::UsersAsk { index } => head(17, &[index.0]),
             Self::UsersHave { index } => head(18, &[index.0]),
-            Self::FeedMessage { from, to, feed, number, .. } => {
-                head(19, &[from.0, to.0, *feed, *number]);
-            }
+            Self::FeedRun { from, to, feed, first, .. } => head(19, &[from.0, to.0, *feed, *first]),
             Self::FeedControl { from, to, .. } => head(20, &[from.0, to.0]),
             Self::Usage { applied, bytes, .. } => head(24, &[applied.0, *bytes]),
             Self::Ping { sent_ns } => head(25, &[*sent_ns]),
@@ -270,9 +278,10 @@ impl Frame {
             Self::AdminAsk { request: bytes, .. }
             | Self::AdminAnswer { answer: bytes, .. }
             | Self::Usage { reads: bytes, .. } => put_bytes(out, bytes),
-            Self::Publish { message } | Self::FeedMessage { message, .. } => {
-                put_topic(out, &message.topic);
-                out.extend_from_slice(&message.payload);
+            Self::Publish { message } => put_message(out, message),
+            Self::FeedRun { run, .. } => {
+                put_bytes(out, &run.packed);
+                run.large.iter().for_each(|message| put_message(out, message));
             }
             Self::Tickets { message } => message.encode(out),
             Self::Transfer { refusal: text, .. }
@@ -380,8 +389,14 @@ fn read_about_messages(tag: u8, reader: &mut WireReader) -> Result<Frame, Decode
     if tag == 20 {
         return Ok(Frame::FeedControl { from, to, body: reader.rest() });
     }
-    let (feed, number) = (reader.varint()?, reader.varint()?);
-    Ok(Frame::FeedMessage { from, to, feed, number, message: read_message(reader)? })
+    let (feed, first, packed) = (reader.varint()?, reader.varint()?, reader.bytes()?);
+    let large = (reader.left() > 0).then(|| read_message(reader).map(Box::new)).transpose()?;
+    Ok(Frame::FeedRun { from, to, feed, first, run: MessageRun { packed, large } })
+}
+
+fn put_message(out: &mut Vec<u8>, message: &Message) {
+    put_topic(out, &message.topic);
+    out.extend_from_slice(&message.payload);
 }
 
 fn read_message(reader: &mut WireReader) -> Result<Message, DecodeError> {
@@ -505,6 +520,19 @@ mod tests {
             },
         ];
         for frame in frames {
+            let mut out = Vec::new();
+            frame.encode(GroupId(1), &mut out);
+            assert_eq!(Frame::decode(out.into()), Ok((GroupId(1), frame)));
+        }
+    }
+
+    #[test]
+    fn a_run_comes_back_with_and_without_a_large_message() {
+        let topic = Topic { kind: TopicKind::Channel, name: Bytes::from_static(b"news") };
+        let large = Box::new(Message { topic, payload: Bytes::from_static(b"hello") });
+        for (packed, large) in [("p", None), ("p", Some(large.clone())), ("", Some(large))] {
+            let run = MessageRun { packed: packed.into(), large };
+            let frame = Frame::FeedRun { from: NodeId(1), to: NodeId(2), feed: 7, first: 300, run };
             let mut out = Vec::new();
             frame.encode(GroupId(1), &mut out);
             assert_eq!(Frame::decode(out.into()), Ok((GroupId(1), frame)));

@@ -8,7 +8,7 @@ use quorate_api::channels::{PubSubQuery, PubSubReply, SentinelEvent};
 use quorate_api::{Channels, KeyEvents, Message, Subscriber, Topic, TopicCounts, TopicKind};
 use quorate_replica::Replica;
 
-use crate::clients::pubsub::{Hub, forwarder};
+use crate::clients::pubsub::Hub;
 
 pub(crate) struct NodeChannels<D> {
     pub(crate) driver: Rc<RefCell<D>>,
@@ -33,8 +33,7 @@ impl<D: AsRef<Replica>> Channels for NodeChannels<D> {
         if replica.members().is_empty() {
             return PubSubReply::Now(Err(replica.no_leader()));
         }
-        self.hub.flush_shards(replica);
-        self.hub.send(message, &forwarder(replica))
+        self.hub.send_after_shards(replica, message)
     }
 
     fn announce(&self, event: SentinelEvent, text: Bytes) {

@@ -78,8 +78,25 @@ struct Publication {
     message: Message,
     origin: Origin,
     stage: Stage,
-    /// Sends the number of receivers to the client that is waiting for the reply to `PUBLISH`.
-    publisher: Option<oneshot::Sender<usize>>,
+    publisher: Option<Publisher>,
+}
+
+/// Sends the number of receivers to the client that is waiting for the reply to `PUBLISH`.
+pub(super) type Publisher = oneshot::Sender<Result<usize, Error>>;
+
+/// Returns a reply to `PUBLISH` that waits for the returned sender.
+pub(super) fn later_reply() -> (Publisher, PubSubReply) {
+    let (publisher, count): (Publisher, _) = oneshot::channel();
+    let stopped = |_| Error::unknown("the node stopped while delivering the message");
+    let reply = async move { count.await.map_err(stopped)?.map(count_reply) };
+    (publisher, PubSubReply::Later(Box::pin(reply)))
+}
+
+/// Returns the error for a message that no queue has space for.
+pub(super) fn overloaded() -> Error {
+    Error::Overloaded {
+        reason: "messages are published faster than this node can deliver them".into(),
+    }
 }
 
 /// A queue of undelivered messages. Local and remote messages have separate queues.
@@ -142,6 +159,34 @@ impl State {
         self.push(Publication { message, origin, stage: Stage::New, publisher: None });
     }
 
+    /// Queues `messages` for this node's subscribers until the queue is full. Returns how many were
+    /// queued, and whether one did not fit.
+    pub(super) fn push_all_remote(
+        &mut self,
+        messages: impl IntoIterator<Item = Message>,
+    ) -> (u64, bool) {
+        let mut count = 0;
+        for message in messages {
+            if !self.has_space(Origin::Remote, &message) {
+                return (count, true);
+            }
+            self.push_remote(message);
+            count += 1;
+        }
+        (count, false)
+    }
+
+    /// Queues a client's message behind the other messages that were published on this node.
+    pub(super) fn push_local(&mut self, message: Message, publisher: Publisher) {
+        if !self.has_space(Origin::Local, &message) {
+            self.queued.note_refusal();
+            return drop(publisher.send(Err(overloaded())));
+        }
+        let (origin, publisher) = (Origin::Local, Some(publisher));
+        self.push(Publication { message, origin, stage: Stage::New, publisher });
+        self.wake();
+    }
+
     /// Queues `search` for the worker thread. The search is aborted if the returned receiver is
     /// dropped.
     fn search_on_worker<T: Send + 'static>(
@@ -191,7 +236,9 @@ impl State {
                 }
                 // The result is only missing if the worker thread has dropped the job at shutdown.
                 Stage::Searching(found) => ready!(Pin::new(found).poll(cx)).unwrap_or_default(),
-                Stage::Copying(copying) => return self.copy(&publication.message, copying, steps),
+                Stage::Copying(copying) => {
+                    return self.copy(&mut publication.message, copying, steps);
+                }
             };
             publication.stage =
                 Stage::Copying(FanOut { found, shared: None, topics_done: 0, last_subscriber: 0 });
@@ -201,7 +248,8 @@ impl State {
 
     /// Adds a message to the queues of its remaining subscribers, until the work budget is
     /// exhausted. Returns the number of receivers once all local subscribers have the message.
-    fn copy(&self, message: &Message, copying: &mut FanOut, steps: &mut usize) -> Poll<usize> {
+    /// Moves the payload out of `message`, because a first clone would allocate.
+    fn copy(&self, message: &mut Message, copying: &mut FanOut, steps: &mut usize) -> Poll<usize> {
         let FanOut { found, shared, topics_done, last_subscriber } = copying;
         while *topics_done <= found.patterns.len() && *steps < budget(ITERATION_STEPS) {
             let pattern = topics_done.checked_sub(1).and_then(|at| found.patterns.get(at));
@@ -210,8 +258,10 @@ impl State {
             let subscribers = self.topic_subscribers.get(topic.as_ref().unwrap_or(&message.topic));
             let later = (Bound::Excluded(*last_subscriber), Bound::Unbounded);
             for (id, mailbox) in subscribers.into_iter().flat_map(|all| all.range(later)) {
-                let message =
-                    shared.get_or_insert_with(|| Rc::new(self.unread.track(message.clone())));
+                let message = shared.get_or_insert_with(|| {
+                    let payload = std::mem::take(&mut message.payload);
+                    Rc::new(self.unread.track(Message { topic: message.topic.clone(), payload }))
+                });
                 mailbox.push(Delivery { message: Rc::clone(message), pattern: pattern.cloned() });
                 *last_subscriber = *id;
                 *steps += COPY_STEPS;
@@ -255,12 +305,12 @@ impl State {
     ) -> bool {
         let mut queue = std::mem::take(self.queue(origin));
         queue.steps = 0;
-        while let Some((publication, _)) = queue.publications.front_mut()
+        while let Some((publication, charge)) = queue.publications.front_mut()
             && let Poll::Ready(count) = self.advance(publication, &mut queue.steps, forward, cx)
         {
-            queue.bytes -= publication.message.weight();
+            queue.bytes -= charge.bytes();
             // The send fails if the publisher has disconnected, which is harmless.
-            let _sent = publication.publisher.take().map(|publisher| publisher.send(count));
+            let _sent = publication.publisher.take().map(|publisher| publisher.send(Ok(count)));
             queue.publications.pop_front();
         }
         let has_more = !queue.publications.is_empty() && queue.steps >= budget(ITERATION_STEPS);
@@ -285,32 +335,30 @@ impl Hub {
             let mut cx = Context::from_waker(Waker::noop());
             let delivered = state.advance(&mut publication, &mut steps, forward, &mut cx);
             state.published.steps = steps;
+            if state.feed.needs_flush() {
+                state.wake();
+            }
             if let Poll::Ready(count) = delivered {
                 return PubSubReply::Now(Ok(count_reply(count)));
             }
         } else if !state.has_space(Origin::Local, &publication.message) {
             state.queued.note_refusal();
-            let reason = "messages are published faster than this node can deliver them".into();
-            return PubSubReply::Now(Err(Error::Overloaded { reason }));
+            return PubSubReply::Now(Err(overloaded()));
         }
-        let (publisher, count) = oneshot::channel();
+        let (publisher, reply) = later_reply();
         publication.publisher = Some(publisher);
         state.push(publication);
         state.wake();
-        let stopped = |_| Error::unknown("the node stopped while delivering the message");
-        PubSubReply::Later(Box::pin(async move { count.await.map(count_reply).map_err(stopped) }))
+        reply
     }
 
     /// Queues `messages` for this node's subscribers only. If the queue is full, disconnects the
     /// subscribers for `traffic` instead.
     pub(super) fn enqueue(&self, messages: impl IntoIterator<Item = Message>, traffic: Traffic) {
         let mut state = self.0.borrow_mut();
-        for message in messages {
-            if !state.has_space(Origin::Remote, &message) {
-                state.queued.note_refusal();
-                return state.disconnect(traffic, None, "messages arrive too fast to be delivered");
-            }
-            state.push_remote(message);
+        if let (_, true) = state.push_all_remote(messages) {
+            state.queued.note_refusal();
+            state.disconnect(traffic, None, "messages arrive too fast to be delivered");
         }
     }
 

@@ -92,7 +92,7 @@ fn count_receivers(
 impl TopicDirectory {
     /// Returns a copy that contains only this node's subscriptions.
     pub(super) fn only_own(&self) -> Self {
-        Self { own: self.own.clone(), ..Self::default() }
+        Self { own: self.own.clone(), others: BTreeMap::new(), unreachable: BTreeSet::new() }
     }
 
     fn reachable_tables(&self) -> impl Iterator<Item = &Table> {

@@ -1,7 +1,12 @@
 //! Numbers the messages that this process publishes, and keeps them until every member has
 //! acknowledged them. [`super::sources`] is the receiving side.
+//!
+//! The messages of one event loop iteration form a [run](super::run). `PUBLISH` may be acknowledged
+//! while its run is still open, because the feed's end is only announced after all runs are sealed:
+//! if the process dies earlier, the other members disconnect their subscribers.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::ops::Range;
 use std::time::Duration;
 
 use quorate_api::Message;
@@ -9,9 +14,10 @@ use quorate_api::buffers::Charge;
 use quorate_consensus::NodeId;
 use quorate_env::Mono;
 use quorate_replica::Replica;
-use quorate_replica::frames::Frame;
+use quorate_replica::frames::{Frame, MessageRun};
 
 use super::route::{Ack, Control, Position, Request, next_hop, try_send};
+use super::run::OpenRun;
 use super::{millis, other_members};
 
 /// How long a message is kept for a member that does not acknowledge it.
@@ -21,7 +27,7 @@ const POOL_DIVISOR: usize = 4;
 /// Messages are relayed only to a member that has asked for them within this time. Otherwise every
 /// message for a dead member would be sent to a live one.
 const RELAY_TIME: Duration = Duration::from_secs(5);
-/// The maximum number of messages that are sent to one member in one call.
+/// One call sends no further run to a member after this many messages.
 const BURST_MAX: u64 = 1024;
 
 /// Another member's progress in the feed. All values are message numbers.
@@ -43,6 +49,16 @@ impl PeerProgress {
     }
 }
 
+/// A run in the backlog.
+#[derive(Debug)]
+struct SealedRun {
+    messages: MessageRun,
+    numbers: Range<u64>,
+    weight: usize,
+    /// When the run was sealed. No member has received any of its messages earlier.
+    at: Mono,
+}
+
 /// The sequence of messages that this process has published.
 #[derive(Debug, Default)]
 pub(super) struct Feed {
@@ -50,7 +66,9 @@ pub(super) struct Feed {
     id: u64,
     /// When this process started, if it is not the member's first process.
     restarted_at: Option<Mono>,
-    backlog: VecDeque<(Message, Mono)>,
+    /// The messages after `backlog`, which no member has been sent. Empty once the feed is closed.
+    open: OpenRun,
+    backlog: VecDeque<SealedRun>,
     /// The number of the first message in `backlog`.
     first: u64,
     /// When the message before `first` was published.
@@ -70,14 +88,20 @@ impl Feed {
     }
 
     fn end(&self) -> u64 {
-        self.first + self.backlog.len() as u64
+        self.backlog.back().map_or(self.first, |run| run.numbers.end)
     }
 
-    fn get(&self, number: u64) -> Option<&(Message, Mono)> {
-        self.backlog.get(usize::try_from(number.checked_sub(self.first)?).ok()?)
+    /// Returns the index in the backlog of the first run that ends after the message `number`.
+    fn index_of(&self, number: u64) -> usize {
+        self.backlog.partition_point(|run| run.numbers.end <= number)
     }
 
-    /// Appends `message`, and sends it to the other members.
+    /// Returns true if the event loop must call [`Feed::flush`].
+    pub(super) fn needs_flush(&self) -> bool {
+        self.open.count > 0 || self.has_unsent
+    }
+
+    /// Appends `message`. The next [`Feed::flush`] sends it, unless it fills its run.
     pub(super) fn publish(&mut self, replica: &Replica, message: &Message) {
         if other_members(replica).next().is_none() {
             // A node that is about to join may already have subscribers.
@@ -86,21 +110,33 @@ impl Feed {
         if self.is_closed {
             self.forget_acks();
         }
-        self.backlog.push_back((message.clone(), replica.now()));
-        self.charge.set(self.charge.bytes() + message.weight());
-        other_members(replica).for_each(|node| self.send(replica, node));
-        let pool = self.charge.account().pool();
-        let bytes_max = if pool.is_over_limit() { 0 } else { pool.limit() / POOL_DIVISOR };
-        if self.charge.bytes() > bytes_max {
-            self.drop_while(|feed, _| feed.charge.bytes() > bytes_max && feed.backlog.len() > 1);
+        if self.open.push(message) || self.is_closed {
+            self.seal(replica);
         }
     }
 
+    /// Moves the open run to the backlog, and sends it to the other members. The backlog's limit
+    /// applies only afterwards, so a burst loses nothing while the links have space.
+    fn seal(&mut self, replica: &Replica) {
+        if self.open.count == 0 {
+            return;
+        }
+        let (numbers, weight) = (self.end()..self.end() + self.open.count, self.open.weight);
+        let (messages, at) = (self.open.take(), replica.now());
+        self.backlog.push_back(SealedRun { messages, numbers, weight, at });
+        self.charge.set(self.charge.bytes() + weight);
+        other_members(replica).for_each(|node| self.send(replica, node));
+        let pool = self.charge.account().pool();
+        let bytes_max = if pool.is_over_limit() { 0 } else { pool.limit() / POOL_DIVISOR };
+        self.drop_while(|feed, _| feed.charge.bytes() > bytes_max && feed.backlog.len() > 1);
+    }
+
     /// Records a message that was acknowledged to its publisher but is not sent. The gap in the
-    /// numbers makes every member disconnect its subscribers.
+    /// numbers makes every member disconnect its subscribers, so earlier messages are dropped too.
     pub(super) fn skip(&mut self, now: Mono) {
         self.drop_while(|_, _| true);
-        (self.first, self.dropped_at) = (self.first + 1, now);
+        let unsent = std::mem::take(&mut self.open).count;
+        (self.first, self.dropped_at) = (self.first + unsent + 1, now);
         self.forget_acks();
     }
 
@@ -109,21 +145,22 @@ impl Feed {
         self.receivers.values_mut().for_each(|receiver| receiver.last_ack = None);
     }
 
-    /// Drops the oldest messages while `should_drop` returns true for their time.
-    fn drop_while(&mut self, should_drop: impl Fn(&Self, Mono) -> bool) {
-        while self.backlog.front().is_some_and(|(_, at)| should_drop(self, *at))
-            && let Some((message, at)) = self.backlog.pop_front()
+    /// Drops the oldest runs while `should_drop` returns true for them.
+    fn drop_while(&mut self, should_drop: impl Fn(&Self, &SealedRun) -> bool) {
+        while self.backlog.front().is_some_and(|run| should_drop(self, run))
+            && let Some(run) = self.backlog.pop_front()
         {
-            self.charge.set(self.charge.bytes() - message.weight());
-            (self.first, self.dropped_at) = (self.first + 1, at);
+            self.charge.set(self.charge.bytes() - run.weight);
+            (self.first, self.dropped_at) = (run.numbers.end, run.at);
         }
     }
 
-    /// Sends the next messages to `to`, as far as its link has space.
+    /// Sends the next runs to `to`, as far as its link has space. The first run may start with
+    /// messages that the member already has.
     fn send(&mut self, replica: &Replica, to: NodeId) {
-        let (from, feed, first, end) = (replica.node(), self.id, self.first, self.end());
+        let (from, feed, end) = (replica.node(), self.id, self.end());
         let receiver = self.receivers.entry(to).or_default();
-        receiver.sent = receiver.sent.max(first);
+        receiver.sent = receiver.sent.max(self.first);
         if receiver.sent == end {
             return;
         }
@@ -131,23 +168,31 @@ impl Feed {
         let Some(hop) = direct.or_else(|| next_hop(replica, to, receiver.detour(replica))) else {
             return;
         };
-        let burst_end = end.min(receiver.sent + BURST_MAX);
-        let skipped = usize::try_from(receiver.sent - first).unwrap_or(usize::MAX);
-        for (number, (message, _)) in (receiver.sent..burst_end).zip(self.backlog.range(skipped..))
-        {
-            let frame = Frame::FeedMessage { from, to, feed, number, message: message.clone() };
+        // Usually only the last run is unsent, which needs no search.
+        let start = match self.backlog.back() {
+            Some(last) if last.numbers.start <= receiver.sent => self.backlog.len() - 1,
+            _ => self.backlog.partition_point(|run| run.numbers.end <= receiver.sent),
+        };
+        let burst_end = receiver.sent + BURST_MAX;
+        for run in self.backlog.range(start..).take_while(|run| run.numbers.start < burst_end) {
+            let first = run.numbers.start;
+            let frame = Frame::FeedRun { from, to, feed, first, run: run.messages.clone() };
             if !try_send(replica, hop, &frame) {
                 return;
             }
-            receiver.sent += 1;
+            receiver.sent = run.numbers.end;
         }
-        self.has_unsent |= burst_end < end;
+        self.has_unsent |= receiver.sent < end;
     }
 
-    /// Continues to send a long backlog. Returns true if another iteration is needed.
+    /// Sends the open run, and continues to send a long backlog. Returns true if another iteration
+    /// is needed.
     #[inline]
-    pub(super) fn send_unsent(&mut self, replica: &Replica) -> bool {
-        if std::mem::take(&mut self.has_unsent) {
+    pub(super) fn flush(&mut self, replica: &Replica) -> bool {
+        let has_unsent = std::mem::take(&mut self.has_unsent);
+        if self.open.count > 0 {
+            self.seal(replica);
+        } else if has_unsent {
             other_members(replica).for_each(|node| self.send(replica, node));
         }
         self.has_unsent
@@ -156,9 +201,12 @@ impl Feed {
     /// Handles an acknowledgement from the member `from`.
     pub(super) fn on_ack(&mut self, replica: &Replica, from: NodeId, ack: Ack) {
         let now = replica.now();
-        let is_older = |(_, at): &(_, Mono)| millis(now.since(*at)) > ack.uptime_ms;
+        let is_older = |run: &SealedRun| millis(now.since(run.at)) > ack.uptime_ms;
         let unwanted = match ack.feed {
-            0 => self.first + self.backlog.partition_point(is_older) as u64,
+            0 => {
+                let wanted = self.backlog.get(self.backlog.partition_point(is_older));
+                wanted.map_or(self.end(), |run| run.numbers.start)
+            }
             feed if feed == self.id => ack.next.min(self.end()),
             _ => 0,
         };
@@ -178,12 +226,13 @@ impl Feed {
     fn send_position(&self, replica: &Replica, to: NodeId) {
         let receiver = self.receivers.get(&to);
         let first = receiver.map_or(0, |it| it.acked).max(self.first);
-        let skipped = first.checked_sub(1).and_then(|number| self.get(number));
+        let skipped = (first > self.first).then(|| self.index_of(first - 1));
+        let skipped = skipped.and_then(|index| self.backlog.get(index));
         let age_ms = |at| millis(replica.now().since(at));
         let position = Position {
             feed: self.id,
             first,
-            skipped_age_ms: age_ms(skipped.map_or(self.dropped_at, |(_, at)| *at)),
+            skipped_age_ms: age_ms(skipped.map_or(self.dropped_at, |run| run.at)),
             sent: receiver.map_or(0, |it| it.sent),
             restart_age_ms: self.restarted_at.map(age_ms),
             end: self.is_closed.then(|| self.end()),
@@ -201,7 +250,7 @@ impl Feed {
         let acked = |node| self.receivers.get(&node).map_or(0, |it| it.acked);
         let needed = other_members(replica).map(acked).min().unwrap_or(0);
         let now = replica.now();
-        self.drop_while(|feed, at| feed.first < needed || now.since(at) > RETENTION);
+        self.drop_while(|_, run| run.numbers.end <= needed || now.since(run.at) > RETENTION);
         self.has_unsent = true;
     }
 
@@ -209,6 +258,7 @@ impl Feed {
     /// process ends. Returns true once every member in reach has confirmed that it has all
     /// messages.
     pub(super) fn close(&mut self, replica: &Replica) -> bool {
+        self.seal(replica);
         self.is_closed = true;
         let is_waiting = |node: &NodeId| {
             let receiver = self.receivers.get(node);

@@ -14,6 +14,7 @@ use quorate_api::buffers::{Account, Charge};
 use quorate_api::channels::PubSubReply;
 use quorate_replica::Replica;
 
+use super::delivery::{Publisher, later_reply, overloaded};
 use super::directory::TopicDirectory;
 use super::event_buffer::EventBuffer;
 use super::forwarder;
@@ -23,6 +24,9 @@ use crate::context::local::LocalNode;
 /// The maximum number of messages that the root group's hub accepts from the shards in one event
 /// loop iteration.
 const ITERATION_MESSAGES_MAX: usize = 4096;
+/// The maximum number of messages that a client's `PUBLISH` takes from the shards' queue. The
+/// client's message joins a longer queue instead.
+const FLUSH_MESSAGES_MAX: usize = 256;
 
 /// A thread-safe handle through which shard members use the root group's pub/sub hub.
 #[derive(Clone, Debug, Default)]
@@ -34,12 +38,27 @@ pub(super) struct Shared {
     pub(super) directory: TopicDirectory,
     /// The total size of the keyspace events that this node's shard members have buffered.
     buffered_bytes: Arc<AtomicUsize>,
-    messages: VecDeque<Message>,
+    /// The messages of scripts, and the messages of clients that wait behind those.
+    messages: VecDeque<(Message, Option<Publisher>)>,
     /// The size of `messages`, in the buffer pool.
     charge: Charge,
     /// The number of messages that were dropped, for example because the queue was full.
     lost: usize,
     waker: Option<Waker>,
+}
+
+impl Shared {
+    /// Appends a message. Returns false if the queue is full.
+    fn push(&mut self, message: Message, publisher: Option<Publisher>) -> bool {
+        let (account, bytes) = (self.charge.account(), self.charge.bytes() + message.weight());
+        if !self.messages.is_empty() && bytes > account.pool().queue_limit() {
+            account.note_refusal();
+            return false;
+        }
+        self.charge.set(bytes);
+        self.messages.push_back((message, publisher));
+        true
+    }
 }
 
 impl RootHub {
@@ -65,14 +84,10 @@ impl RootHub {
     /// Queues a message for the root group's hub to publish, or drops it if the queue is full.
     pub(super) fn enqueue(&self, message: Message) {
         let mut shared = self.lock();
-        let (account, bytes) = (shared.charge.account(), shared.charge.bytes() + message.weight());
-        if !shared.messages.is_empty() && bytes > account.pool().queue_limit() {
-            account.note_refusal();
+        if !shared.push(message, None) {
             shared.lost += 1;
             return;
         }
-        shared.charge.set(bytes);
-        shared.messages.push_back(message);
         let waker = shared.waker.take();
         drop(shared);
         if let Some(waker) = waker {
@@ -108,14 +123,22 @@ impl Hub {
         shard_handle.is_some_and(|shard_handle| self.exchange(&shard_handle, replica, waker))
     }
 
-    /// Publishes everything that the shard members have queued, so that a client's next message
-    /// follows those of its scripts.
+    /// Publishes a client's message after everything that the shard members have queued, so that it
+    /// follows the messages of the client's scripts.
     #[inline]
-    pub(super) fn flush_shards(&self, replica: &Replica) {
+    pub(super) fn send_after_shards(&self, replica: &Replica, message: Message) -> PubSubReply {
         let shard_handle = self.0.borrow().shard_handle.clone();
         if let Some(shard_handle) = shard_handle {
-            self.publish_queued(shard_handle.lock(), replica, usize::MAX);
+            let mut shared = shard_handle.lock();
+            if shared.messages.len() > FLUSH_MESSAGES_MAX {
+                // The queued messages have already woken the event loop.
+                let (publisher, reply) = later_reply();
+                let is_queued = shared.push(message, Some(publisher));
+                return if is_queued { reply } else { PubSubReply::Now(Err(overloaded())) };
+            }
+            self.publish_queued(shared, replica, FLUSH_MESSAGES_MAX);
         }
+        self.send(message, &forwarder(replica))
     }
 
     #[inline(never)]
@@ -134,16 +157,23 @@ impl Hub {
     fn publish_queued(&self, mut shared: MutexGuard<'_, Shared>, replica: &Replica, max: usize) {
         let count = shared.messages.len().min(max);
         let taken = Vec::from_iter(shared.messages.drain(..count));
-        let rest = shared.charge.bytes() - taken.iter().map(Message::weight).sum::<usize>();
+        let rest = shared.charge.bytes() - taken.iter().map(|(it, _)| it.weight()).sum::<usize>();
         shared.charge.set(rest);
         let lost = std::mem::take(&mut shared.lost);
         if shared.messages.is_empty() {
             shared.messages.shrink_to(ITERATION_MESSAGES_MAX);
         }
         drop(shared);
-        let is_refused =
-            |message| matches!(self.send(message, &forwarder(replica)), PubSubReply::Now(Err(_)));
-        if taken.into_iter().any(is_refused) || lost > 0 {
+        let mut is_refused = false;
+        for (message, publisher) in taken {
+            if let Some(publisher) = publisher {
+                self.0.borrow_mut().push_local(message, publisher);
+            } else if !is_refused {
+                let reply = self.send(message, &forwarder(replica));
+                is_refused = matches!(reply, PubSubReply::Now(Err(_)));
+            }
+        }
+        if is_refused || lost > 0 {
             self.drop_script_message(replica.now());
         }
     }
@@ -164,7 +194,7 @@ mod tests {
         (0..5).for_each(|_| hub.enqueue(message("c", payload.clone())));
         let shared = hub.lock();
         assert_eq!((shared.messages.len(), shared.lost), (4, 1));
-        assert_eq!(pool.used(), shared.messages.iter().map(Message::weight).sum());
+        assert_eq!(pool.used(), shared.messages.iter().map(|(it, _)| it.weight()).sum());
         assert_eq!(pool.take_refusals(), [Consumer::QueuedMessages]);
     }
 }

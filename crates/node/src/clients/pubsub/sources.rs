@@ -97,31 +97,39 @@ impl Sources {
         }
     }
 
-    /// Returns true if the message `number` of `feed` is the next one, and must be delivered now. A
-    /// message for which this node has no space is requested again later.
-    #[inline]
-    pub(super) fn accept(
+    /// Checks a run of `feed` that starts with the message `first`. Returns how many of its
+    /// messages are duplicates, or `None` if earlier messages are missing.
+    pub(super) fn admit(
         &mut self,
         replica: &Replica,
         member: NodeId,
-        (feed, number): (u64, u64),
-        has_space: bool,
-    ) -> bool {
+        feed: u64,
+        first: u64,
+    ) -> Option<usize> {
         let source = self.all.entry(member).or_default();
-        if feed == source.feed && number > source.next && planted::is(PlantedBug::GapIgnored) {
-            source.next = number;
+        if feed == source.feed && first > source.next && planted::is(PlantedBug::GapIgnored) {
+            source.next = first;
         }
-        if feed == source.feed && number == source.next && has_space {
+        if feed == source.feed && first <= source.next {
+            return Some(usize::try_from(source.next - first).unwrap_or(usize::MAX));
+        }
+        self.request_resend(replica, member);
+        None
+    }
+
+    /// Records that the next `count` messages of `member` are queued for delivery. If the queue
+    /// `is_full`, requests the remaining messages again.
+    pub(super) fn advance(&mut self, replica: &Replica, member: NodeId, count: u64, is_full: bool) {
+        if count > 0 {
+            let source = self.all.entry(member).or_default();
+            source.next += count;
             // A transaction that was in progress can publish after the announced end.
-            source.end.take_if(|end| number >= *end);
-            source.next += 1;
+            source.end.take_if(|end| source.next > *end);
             (source.has_gap, source.silence) = (false, Duration::ZERO);
-            return true;
         }
-        if feed != source.feed || number >= source.next {
+        if is_full {
             self.request_resend(replica, member);
         }
-        false
     }
 
     /// Handles the position of `member`, and returns the gap that it reveals.

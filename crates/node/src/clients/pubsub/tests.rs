@@ -458,6 +458,18 @@ fn a_large_fan_out_spans_several_iterations_and_reaches_each_subscriber_once() {
 }
 
 #[test]
+fn a_client_that_has_waited_behind_the_shards_gets_its_count_in_order() {
+    let hub = Hub::default();
+    let mut one = hub.new_subscriber();
+    one.subscribe(&[channel("a")]).unwrap();
+    let (publisher, reply) = delivery::later_reply();
+    hub.0.borrow_mut().push_local(message("a", "1"), publisher);
+    assert_eq!(hub.publish(message("a", "2")), 1);
+    assert!(matches!(hub.await_reply(reply), (Reply::Int(1), 0)));
+    assert_eq!(received(&mut one), ["a=1", "a=2"]);
+}
+
+#[test]
 fn a_message_for_which_the_queue_has_no_space_is_refused() {
     for limit in [80 << 20, 256 << 20] {
         let pool = Pool::with_limit(limit);
