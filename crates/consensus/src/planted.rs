@@ -249,6 +249,12 @@ bugs! {
     PermitLeaksAtElection,
     /// A read starts although an earlier write of its session still waits for admission.
     ReadOvertakesWaitingWrite,
+    /// An entry that exceeds the event loop's budget is rolled back, but its scripts' messages are
+    /// kept, so that the second attempt publishes them twice.
+    RollbackKeepsMessages,
+    /// The leader never replicates a step of the wall clock, so absolute times follow the log's
+    /// timestamps instead of the wall clock.
+    ClockStepNotReplicated,
 }
 
 thread_local! {

@@ -94,6 +94,7 @@ const BRANCHES: &[&str] = &[
     "BUSY",
     "OOM",
     "ERR Error running script: Script killed",
+    "swarm: an absolute deadline was read back",
     "swarm: a blocked read received an entry",
     "swarm: a blocking pop received a job",
     "swarm: a client left before its reply",

@@ -36,6 +36,8 @@ pub enum Command {
     Append(Key, Value),
     /// SET PX: writes a value with a TTL in milliseconds.
     SetPx(Key, Value, u64),
+    /// SET PXAT: writes a value with a deadline in Unix milliseconds.
+    SetPxAt(Key, Value, u64),
     /// HTTP GET: the value and its revision.
     Read(Key),
     /// HTTP PUT.
@@ -75,6 +77,7 @@ impl Command {
             | Self::Incr(key)
             | Self::Append(key, _)
             | Self::SetPx(key, ..)
+            | Self::SetPxAt(key, ..)
             | Self::Read(key)
             | Self::Put { key, .. }
             | Self::Remove(key, _) => key,
@@ -87,6 +90,7 @@ impl Command {
             Self::Set(_, value)
             | Self::SetIfEq { value, .. }
             | Self::SetPx(_, value, _)
+            | Self::SetPxAt(_, value, _)
             | Self::Put { value, .. } => Some(value),
             Self::Get(_)
             | Self::Del(_)
@@ -100,6 +104,11 @@ impl Command {
     /// Returns true if the command is read-only.
     pub fn is_read(&self) -> bool {
         matches!(self, Self::Get(_) | Self::Read(_))
+    }
+
+    /// Returns true if the command writes a value that expires.
+    pub fn is_expiring(&self) -> bool {
+        matches!(self, Self::SetPx(..) | Self::SetPxAt(..))
     }
 
     /// Returns true if the command may delete its key.
@@ -120,6 +129,7 @@ impl fmt::Display for Command {
             Self::Incr(key) => write!(f, "INCR {key}"),
             Self::Append(key, token) => write!(f, "APPEND {key} {token}"),
             Self::SetPx(key, value, ms) => write!(f, "SET {key} {value} PX {ms}"),
+            Self::SetPxAt(key, value, ms) => write!(f, "SET {key} {value} PXAT {ms}"),
             Self::Read(key) => write!(f, "read {key}"),
             Self::Put { key, value, condition, name } => {
                 write!(f, "put {key} {value}")?;

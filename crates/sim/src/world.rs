@@ -34,6 +34,7 @@ use std::time::Duration;
 use quorate_env::tasks::Task;
 use quorate_env::{Clock, Env, Mono};
 
+pub use self::clock::EPOCH_MS;
 use self::clock::SimClock;
 pub use self::disk::DiskControl;
 use self::disk::SimDisk;

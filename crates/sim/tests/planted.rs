@@ -205,6 +205,10 @@ const fn place(bug: PlantedBug) -> BugSearch {
         // A stale length of a log contradicts the order of the log's elements.
         PlantedBug::RehearsalSkipsBarrier => BugSearch { properties: &["order"], ..scripts },
         PlantedBug::GapIgnored => BugSearch { properties: &["delivered"], ..pubsub },
+        PlantedBug::RollbackKeepsMessages => BugSearch { properties: &["once"], ..pubsub },
+        PlantedBug::ClockStepNotReplicated => {
+            BugSearch { families: Some("deadlines"), properties: &["replies"], ..everywhere }
+        }
         PlantedBug::DoubtIgnored => BugSearch { profile: Some("doubt"), ..everywhere },
         PlantedBug::TimestampsAhead => {
             BugSearch { profile: Some("power"), properties: &["lifetime"], ..everywhere }

@@ -139,7 +139,8 @@ impl TimestampClock {
     pub(crate) fn step(&mut self, clock: &dyn Clock) -> Option<ClockOffset> {
         let (log_ms, wall_ms) = (self.now_ms(clock), clock.wall_ms());
         let is_stepped = wall_ms.abs_diff(self.estimate_us / 1000) > STEP_MS
-            && self.near?.confirms(wall_ms, clock.boottime());
+            && self.near?.confirms(wall_ms, clock.boottime())
+            && !planted::is(PlantedBug::ClockStepNotReplicated);
         // After a step has been undone, the rest of the difference is mere drift.
         let wall_ms = if wall_ms.abs_diff(log_ms) <= STEP_MS { log_ms } else { wall_ms };
         is_stepped.then(|| self.offset.stepped(log_ms, wall_ms))

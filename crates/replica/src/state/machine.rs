@@ -439,7 +439,9 @@ impl StateMachine {
         match self.apply_parts(entry, bytes, placed, answers) {
             Err(error) if error.is_deferred() => {
                 self.keyspace.roll_back();
-                self.published.clear();
+                if !planted::is(PlantedBug::RollbackKeepsMessages) {
+                    self.published.clear();
+                }
                 Ok(None)
             }
             applied => {

@@ -25,10 +25,7 @@ pub fn check(history: &History) -> Vec<Violation> {
             reads.entry(key).or_default().push((operation, value));
         }
     }
-    let temporary = |operation: &Operation| {
-        let mut commands = operation.commands.iter();
-        commands.any(|command| matches!(command, Command::SetPx(..)))
-    };
+    let temporary = |operation: &Operation| operation.commands.iter().any(Command::is_expiring);
     let writes = history.operations.iter().filter(|operation| temporary(operation));
     let keys = writes.filter_map(|operation| operation.commands.first()).map(Command::key);
     let keys: std::collections::BTreeSet<&Key> = keys.collect();

@@ -28,7 +28,7 @@ impl Model {
         };
         match command {
             Command::Get(_) => value.clone().map_or(Reply::Nil, Reply::Value),
-            Command::Set(_, new) | Command::SetPx(_, new, _) => {
+            Command::Set(_, new) | Command::SetPx(_, new, _) | Command::SetPxAt(_, new, _) => {
                 *value = Some(Rc::clone(new));
                 Reply::Ok
             }

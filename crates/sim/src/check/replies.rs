@@ -20,7 +20,7 @@ pub fn check(history: &History) -> Vec<Violation> {
 fn fits(command: &Command, reply: &Reply) -> bool {
     match command {
         Command::Get(_) => matches!(reply, Reply::Nil | Reply::Value(_)),
-        Command::Set(..) | Command::SetPx(..) => matches!(reply, Reply::Ok),
+        Command::Set(..) | Command::SetPx(..) | Command::SetPxAt(..) => matches!(reply, Reply::Ok),
         Command::SetIfEq { .. } => matches!(reply, Reply::Ok | Reply::Nil),
         Command::Del(_) => matches!(reply, Reply::Int(0 | 1) | Reply::Gone),
         Command::Incr(_) | Command::Append(..) => matches!(reply, Reply::Int(_)),

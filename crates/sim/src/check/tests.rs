@@ -60,6 +60,9 @@ fn command(words: &[&str]) -> Command {
         ["SET", key, value, "PX", ms] => {
             Command::SetPx((*key).into(), (*value).into(), ms.parse().unwrap())
         }
+        ["SET", key, value, "PXAT", ms] => {
+            Command::SetPxAt((*key).into(), (*value).into(), ms.parse().unwrap())
+        }
         ["APPEND", key, token] => Command::Append((*key).into(), (*token).into()),
         ["INCR", key] => Command::Incr((*key).into()),
         ["READ", key] => Command::Read((*key).into()),
@@ -405,4 +408,19 @@ fn key_must_exist_until_its_ttl_elapses_and_no_longer() {
     assert_eq!(judged(130, 140, "a~", None), 1, "there, and set to last until 120 at the most");
     assert_eq!(judged(130, 140, "a~", Some(FaultKind::ClockDrift)), 0, "by another clock");
     assert_eq!(judged(130, 140, "a~", Some(FaultKind::Kill)), 1);
+}
+
+#[test]
+fn key_must_expire_at_its_absolute_deadline() {
+    let ms = |ms: u64| ms * 1_000_000;
+    let judged = |deadline: u64, from: u64, reply: &str| {
+        let deadline = crate::world::EPOCH_MS + deadline;
+        let write = format!("0 {} {} SET t a~ PXAT {deadline} -> OK", ms(10), ms(50));
+        let read = format!("1 {} {} GET t -> {reply}", ms(from), ms(from + 1));
+        let fault_counts = crate::fault::kind::FaultCounts::default();
+        lifetime::check(&fault_counts, &history(&[write.as_str(), read.as_str()])).len()
+    };
+    assert_eq!((judged(100, 90, "a~"), judged(100, 90, "nil")), (0, 1), "before the deadline");
+    assert_eq!((judged(100, 110, "a~"), judged(100, 110, "nil")), (1, 0), "after the deadline");
+    assert_eq!((judged(5, 60, "a~"), judged(5, 60, "nil")), (1, 0), "passed before the write");
 }

@@ -39,7 +39,7 @@ impl<'a> Writers<'a> {
     fn add(&mut self, operation: &'a Operation, command: &'a Command, reply: Option<&Reply>) {
         let key = command.key();
         // A value with a TTL may expire, so its absence is never reported as a loss.
-        let stays = !matches!(command, Command::SetPx(..));
+        let stays = !command.is_expiring();
         if let Some(value) = command.written() {
             self.by_value.insert((key, value), operation);
             if stays && reply.is_some_and(Reply::is_done) {

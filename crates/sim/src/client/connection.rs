@@ -360,6 +360,9 @@ fn encode_operation(commands: &[Command], into: &mut Vec<u8>) {
             Command::SetPx(key, value, ms) => {
                 encode_request(&["SET", key, value, "PX", &ms.to_string()], into);
             }
+            Command::SetPxAt(key, value, ms) => {
+                encode_request(&["SET", key, value, "PXAT", &ms.to_string()], into);
+            }
             // These are HTTP requests.
             Command::Read(_) | Command::Put { .. } | Command::Remove(..) => {}
         }

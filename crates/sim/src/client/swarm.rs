@@ -9,6 +9,7 @@
 //! To add a family, write a module with a `step` function, and add a row to `families!`.
 
 mod bulk;
+mod deadlines;
 mod departures;
 mod divergence;
 mod eviction;
@@ -104,6 +105,8 @@ families! {
     Quotas: quotas, 1;
     /// A counter whose value a fault corrupts on one node.
     Divergence: divergence, 1;
+    /// Absolute deadlines of keys and hash fields, while the clocks of all nodes are stepped.
+    Deadlines: deadlines, 1;
 }
 
 /// The families that a run uses.

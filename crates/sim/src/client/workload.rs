@@ -34,6 +34,9 @@ const BLOCK_MAX: u64 = 4;
 const BURSTS_MAX: u64 = 3;
 const APART_MS: [u64; 4] = [1, 10, 60, 400];
 
+/// Absolute deadlines are moved back by this much, so that some of them are in the past.
+const DEADLINE_SHIFT_MS: u64 = 300;
+
 /// The number of registers that are checked by their revisions.
 const REGISTERS: u64 = 3;
 /// The number of counters that exist for the whole run.
@@ -212,12 +215,7 @@ impl Session {
                 Command::Append(self.key("a", 1), token.into())
             }
             15 => Command::Get(self.key("a", 1)),
-            16 => {
-                let ms = 100 + self.env.rng.below(1_500);
-                // The mark tells the checks that the value may expire.
-                let value = format!("{}{EXPIRES}", self.value());
-                Command::SetPx(self.key("t", 2), value.into(), ms)
-            }
+            16 => self.expiring(),
             17 | 18 => Command::Get(self.key("t", 2)),
             19 => Command::Set(self.watched().write, self.value()),
             20 | 21 => Command::Get(self::register(&self.clients, &self.env)),
@@ -228,6 +226,18 @@ impl Session {
             27 => return self.pair(|_, key| Command::Get(key)),
             _ => return self.multi(),
         }]
+    }
+
+    /// Generates a SET with a TTL or an absolute deadline. Some deadlines have already passed.
+    fn expiring(&mut self) -> Command {
+        let ms = 100 + self.env.rng.below(1_500);
+        // The mark tells the checks that the value may expire.
+        let value = format!("{}{EXPIRES}", self.value()).into();
+        let key = self.key("t", 2);
+        if ms.is_multiple_of(2) {
+            return Command::SetPx(key, value, ms);
+        }
+        Command::SetPxAt(key, value, self.env.clock.wall_ms() + ms - DEADLINE_SHIFT_MS)
     }
 
     /// Generates bursts of mixed writes and reads of one key. Some reads are sent together with the

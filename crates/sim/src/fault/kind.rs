@@ -68,6 +68,8 @@ kinds! {
     SleepMachine,
     /// A wall clock jumps.
     ClockJump,
+    /// The wall clocks of all nodes jump together, so that the leader must replicate the step.
+    ClockJumpAll,
     /// A clock runs too fast or too slowly.
     ClockDrift,
     /// A clock stands still while its machine runs.
@@ -177,7 +179,14 @@ impl FaultKind {
 
     /// True for kinds that make a clock wrong.
     pub fn is_of_clocks(self) -> bool {
-        matches!(self, Self::ClockJump | Self::ClockDrift | Self::ClockStop | Self::PauseMachine)
+        matches!(
+            self,
+            Self::ClockJump
+                | Self::ClockJumpAll
+                | Self::ClockDrift
+                | Self::ClockStop
+                | Self::PauseMachine
+        )
     }
 }
 

@@ -180,7 +180,10 @@ impl PlanBuilder<'_> {
             FaultKind::PauseProcess => self.pause(at, lasting, host, Pause::Process),
             FaultKind::PauseMachine => self.pause(at, lasting, host, Pause::Machine),
             FaultKind::SleepMachine => self.pause(at, lasting, host, Pause::Sleep),
-            FaultKind::ClockJump | FaultKind::ClockDrift | FaultKind::ClockStop => {
+            FaultKind::ClockJump
+            | FaultKind::ClockJumpAll
+            | FaultKind::ClockDrift
+            | FaultKind::ClockStop => {
                 self.clock(at, over, host, kind);
             }
             FaultKind::SlowDisk
@@ -377,12 +380,15 @@ impl PlanBuilder<'_> {
                 self.add(at, FaultAction::ClockRate(host, -1_000_000));
                 self.add(over, FaultAction::RateBack(host, -1_000_000));
             }
-            FaultKind::ClockJump => {
+            FaultKind::ClockJump | FaultKind::ClockJumpAll => {
                 // Up to seconds, or up to days.
                 let most = if self.random.one_in(2) { 5_000 } else { 200_000_000 };
                 let ms = signed(self.random.below(most));
-                self.add(at, FaultAction::JumpClock(host, ms));
-                self.add(over, FaultAction::JumpBack(host, ms));
+                let is_alone = kind == FaultKind::ClockJump;
+                for host in if is_alone { vec![host] } else { self.host_set.all_nodes() } {
+                    self.add(at, FaultAction::JumpClock(host, ms));
+                    self.add(over, FaultAction::JumpBack(host, ms));
+                }
             }
             _ => {
                 let most = if self.host_set.lease { DRIFT_WITHIN } else { DRIFT_BEYOND };

@@ -81,6 +81,7 @@ impl Profile {
             FaultKind::ExhaustFiles,
             FaultKind::FillBuffers,
             FaultKind::CorruptMemory,
+            FaultKind::ClockJumpAll,
         ];
         kinds.retain(|kind| !elsewhere.contains(kind) && !kind.needs_shards());
         // Extra weight for a rare case: a follower with a full disk is sent entries that it has
@@ -308,6 +309,9 @@ impl Profile {
         }
         if families.contains(Family::Divergence) {
             self.kinds.extend(std::iter::repeat_n(FaultKind::CorruptMemory, weight / 2));
+        }
+        if families.contains(Family::Deadlines) {
+            self.kinds.extend(std::iter::repeat_n(FaultKind::ClockJumpAll, weight / 2));
         }
         self
     }

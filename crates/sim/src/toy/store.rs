@@ -33,7 +33,9 @@ impl Store {
         match *words.as_slice() {
             ["GET", key] => self.values.get(key).cloned().map_or(Frame::Nil, Frame::Bulk),
             // Keys never expire here. A client can't tell this from a slow clock.
-            ["SET", key, value] | ["SET", key, value, "PX", _] => self.set(key, value.to_owned()),
+            ["SET", key, value] | ["SET", key, value, "PX" | "PXAT", _] => {
+                self.set(key, value.to_owned())
+            }
             ["SET", key, value, "IFEQ", expected] => {
                 match self.values.get(key).is_some_and(|found| found == expected) {
                     true => self.set(key, value.to_owned()),

@@ -24,7 +24,7 @@ use super::shared::Shared;
 use super::time::nanos;
 
 /// The start time of the simulation, in Unix milliseconds.
-const EPOCH_MS: u64 = 1_790_000_000_000;
+pub const EPOCH_MS: u64 = 1_790_000_000_000;
 
 /// Injection of clock faults.
 impl Shared {

@@ -3,7 +3,7 @@
 
 use quorate_env::Env;
 
-use super::{Family, Session, divergence, search, staged, streams};
+use super::{Family, Session, deadlines, divergence, search, staged, streams};
 use crate::client::Clients;
 use crate::ledger::{Container, ContainerKind, Effect, Request};
 
@@ -18,6 +18,11 @@ pub(in crate::client) async fn read_last(clients: &Clients, env: &Env, nodes: &[
         while read(&mut session, &container).await.is_none() {
             session.disconnect("the last read failed");
             session.pause(100).await;
+        }
+    }
+    if clients.families.contains(Family::Deadlines) {
+        for tag in deadlines::outer_tags(&clients.tags) {
+            deadlines::compare_with_true_time(&mut session, tag).await;
         }
     }
     if clients.families.contains(Family::Divergence) {

@@ -7,7 +7,7 @@ use std::time::Duration;
 use quorate_api::versioned::first;
 use quorate_env::{Env, Mono};
 
-use super::quotas;
+use super::{Family, quotas};
 use crate::client::connection::{CONNECT_LIMIT, Connection, NOT_APPLIED, REPLY_LIMIT};
 use crate::client::{Clients, ReadLevel, within};
 use crate::ledger::{Answer, Container, ContainerKind, Effect, Request, Route, Token};
@@ -99,6 +99,16 @@ impl Session {
 
     pub(super) fn is_stopping(&self) -> bool {
         self.clients.stopping.get()
+    }
+
+    /// Returns true if the run includes `family`.
+    pub(super) fn uses(&self, family: Family) -> bool {
+        self.clients.families.contains(family)
+    }
+
+    /// Returns the true time in Unix milliseconds. No fault affects the clock of a client.
+    pub(super) fn wall_ms(&self) -> u64 {
+        self.env.clock.wall_ms()
     }
 
     pub(super) fn below(&self, bound: u64) -> u64 {
@@ -209,6 +219,13 @@ impl Session {
             self.disconnect(&error.kind().to_string());
         }
         self.pending.is_empty()
+    }
+
+    /// Records that the replies to `request` were wrong, which violates the property `replies`.
+    pub(super) fn report(&mut self, request: Request, why: &str) {
+        let route = self.connection.as_ref().map(|(_, route)| route.clone()).unwrap_or_default();
+        let index = self.clients.ledger.borrow_mut().send(self.clients.now.get(), route, request);
+        self.finish(index, Answer::Unexpected(why.into()));
     }
 
     /// Closes the connection. The outcome of every unanswered request is unknown.
