@@ -9,6 +9,7 @@ mod machines;
 mod orders;
 mod plan;
 mod prefixes;
+mod script_messages;
 mod seen;
 
 use serde_json::Value;

@@ -76,6 +76,13 @@ pub trait ScopedSession: Session {
     fn take_resubmission(&mut self) -> Option<Resubmission> {
         None
     }
+    /// Leaves it to the caller to publish the messages of scripts that have a scope. The caller
+    /// must then call [`ScopedSession::take_messages`] after each reply.
+    fn hold_messages(&mut self) {}
+    /// Returns the unpublished messages of the request whose reply was collected last.
+    fn take_messages(&mut self) -> Vec<crate::Message> {
+        Vec::new()
+    }
 }
 
 /// The data that a command accesses, which determines how it is routed to shards.

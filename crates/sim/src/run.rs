@@ -212,7 +212,10 @@ impl<'a> Run<'a> {
             tags = TAGS_IN_GROWTH;
         }
         let mut clients = Clients::new(world.clock(), cluster.addresses()).with_shards(tags);
-        clients.names = plan.rests() < NAMES_LAST;
+        // A node that restarts after all clocks have jumped takes the jump for downtime, and
+        // forgets the idempotency keys as after a long pause.
+        let all_jump = plan.faults.iter().any(|fault| fault.kind == FaultKind::ClockJumpAll);
+        clients.names = plan.rests() < NAMES_LAST && !all_jump;
         clients.families = setup.families.clone();
         world.set_slow_lanes(setup.tuning.slow_lanes.clone());
         clients.padding = "x".repeat(setup.padding).into();
@@ -561,7 +564,6 @@ impl<'a> Run<'a> {
             deaths: times(&|host| self.world.died_at(host)),
             installs: times(&|host| self.installs.get(&host).copied()),
             log_lost_until: if was_full { self.world.now() } else { self.election },
-            last_election: self.election,
             has_relays: setup.may_have_shards(),
             written: self.world.take_written(),
         }

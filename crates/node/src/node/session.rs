@@ -12,7 +12,7 @@ use quorate_api::buffers::Pool;
 use quorate_api::delivery::Recipient;
 use quorate_api::scope::{FullScope, Resubmission, ScopedSession};
 use quorate_api::tracking::{Invalidations, Tracker};
-use quorate_api::{Answer, Call, Consistency, Error, OwnedArgs, Session, Transaction};
+use quorate_api::{Answer, Call, Consistency, Error, Message, OwnedArgs, Session, Transaction};
 use quorate_replica::{BlockingStreamRead, SharedSession};
 
 use crate::driver::Driver;
@@ -157,6 +157,14 @@ impl ScopedSession for NodeSession {
     fn take_resubmission(&mut self) -> Option<Resubmission> {
         self.pipeline.take_resubmission()
     }
+
+    fn hold_messages(&mut self) {
+        self.pipeline.hold_messages();
+    }
+
+    fn take_messages(&mut self) -> Vec<Message> {
+        self.pipeline.take_messages()
+    }
 }
 
 /// Methods that the shard router needs in addition to [`quorate_api::Api`].
@@ -206,6 +214,9 @@ impl Drop for NodeSession {
         // The driver can only be already borrowed here while a panic is unwinding.
         if let Ok(mut driver) = self.driver.try_borrow_mut() {
             driver.replica.session_left(&self.pipeline);
+            for message in self.pipeline.release_messages() {
+                driver.channels.broadcast(&driver.replica, message);
+            }
             if let Some(blocked_read) = &self.blocked_read {
                 blocked_read.end(&mut driver.replica);
             }

@@ -9,6 +9,7 @@
 //! session.
 
 mod executed;
+mod messages;
 mod permits;
 mod pops;
 mod read_order;
@@ -36,6 +37,7 @@ pub(crate) use quorate_keyspace::reply_size::bytes_of;
 
 use self::executed::SlowCommandTimes;
 pub(crate) use self::executed::Stopwatch;
+use self::messages::HeldMessages;
 use self::permits::SessionAdmission;
 use self::pops::BlockingPopState;
 use self::read_order::ReadOrderTracker;
@@ -202,6 +204,8 @@ struct SessionState {
     senders: CommandSenders,
     executed: SlowCommandTimes,
     kept: ResubmitBuffer,
+    /// Set if the session returns the messages of its scripts together with their replies.
+    messages: Option<HeldMessages>,
 }
 
 /// A session's state, shared by its connection and the reply handles of its commands.

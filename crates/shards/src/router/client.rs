@@ -5,6 +5,9 @@
 //! shards. Commands for the same slot stay in order because they use the same session on the same
 //! member. While a split or a move could break that order, the requests for the affected shards
 //! wait in the client's [`Backlog`].
+//!
+//! The Pub/Sub messages of a script arrive with its response. They are published when the front-end
+//! reads that response, and therefore in request order, whichever shard finishes first.
 
 use std::collections::VecDeque;
 use std::task::{Context, Poll, Waker};
@@ -255,6 +258,10 @@ impl Client {
             let submission = self.queue.get(position_of(sequence, self.first_sequence));
             let can_retry = session.sent.len() <= unsent
                 || submission.is_some_and(|submission| submission.kind == Kind::Read);
+            let is_script = submission.is_some_and(|submission| submission.kind == Kind::Script);
+            if is_script && !can_retry && session.returns_messages {
+                routes.root.hub().report_lost_reply();
+            }
             let error = if can_retry {
                 Error::moved()
             } else {
@@ -379,7 +386,8 @@ impl Client {
             self.queue.shrink_to(IDLE_QUEUE_CAPACITY);
         }
         Poll::Ready(match parts {
-            Parts::One(Part { state: State::Answered(response), .. }) => {
+            Parts::One(Part { state: State::Answered(mut response), .. }) => {
+                publish_messages(routes, &mut response);
                 (response, changes_shared_state)
             }
             Parts::One(_) => unreachable!("it is answered"),
@@ -405,11 +413,12 @@ impl Client {
                 return self.poll_root_wait_status(routes);
             };
             let execution_time = root.execution_time(0);
+            let messages = root.take_messages().into();
             self.restore_request(routes, next, &answer);
             self.on_response(
                 routes,
                 ROOT_UPSTREAM,
-                Response { answer, execution_time, reservation: None },
+                Response { answer, execution_time, reservation: None, messages },
             );
         }
     }
@@ -484,9 +493,18 @@ impl Client {
     }
 }
 
-/// Drops a response that no client will read. A large response is freed on a worker thread, so that
-/// it does not stall the event loop.
-pub(super) fn discard(routes: &Routes, response: Response) {
+/// Publishes the messages of the scripts that `response` answers.
+#[inline]
+fn publish_messages(routes: &Routes, response: &mut Response) {
+    if !response.messages.is_empty() {
+        routes.root.hub().publish_script_messages(std::mem::take(&mut response.messages));
+    }
+}
+
+/// Drops a response that no client will read, but still publishes its messages. A large response is
+/// freed on a worker thread, so that it does not stall the event loop.
+pub(super) fn discard(routes: &Routes, mut response: Response) {
+    publish_messages(routes, &mut response);
     if response.reservation.is_some() {
         routes.root.free(Box::new(response.answer));
     }

@@ -16,8 +16,9 @@ use quorate_api::delivery::Recipient;
 use quorate_api::scope::FullScope;
 use quorate_api::shards::ShardId;
 use quorate_api::{
-    Answer, Args, Consistency, Error, OwnedArgs, OwnedCall, Span, Spec, Transaction,
+    Answer, Args, Consistency, Error, Message, OwnedArgs, OwnedCall, Span, Spec, Transaction,
 };
+use quorate_keyspace::reply_size::bytes_of;
 use tokio::sync::oneshot;
 
 use super::group::Report;
@@ -72,6 +73,8 @@ pub(super) enum BoxedRequest {
     /// Identifies the client of the following blocking command. `None` only after decoding, until
     /// the member's end of the link substitutes a proxy for the remote client.
     Recipient(Option<Arc<dyn Recipient>>),
+    /// Makes the member return the messages of the session's scripts, instead of publishing them.
+    ReturnMessages,
     Close,
     BeginTracking,
     TrackKeys(OwnedArgs),
@@ -112,11 +115,19 @@ pub(super) struct Response {
     pub(super) execution_time: Duration,
     /// Counts a large response against the memory limits until the front-end reads the response.
     pub(super) reservation: Option<Reservation>,
+    /// The Pub/Sub messages of the request's scripts, which the router must publish.
+    pub(super) messages: Box<[Message]>,
+}
+
+/// Estimates the memory usage of a response, in bytes.
+#[inline]
+pub(super) fn weight_of_response(answer: &Answer, messages: &[Message]) -> usize {
+    answer.as_ref().map_or(0, bytes_of) + messages.iter().map(Message::weight).sum::<usize>()
 }
 
 impl From<Answer> for Response {
     fn from(answer: Answer) -> Self {
-        Self { answer, execution_time: Duration::ZERO, reservation: None }
+        Self { answer, execution_time: Duration::ZERO, reservation: None, messages: Box::default() }
     }
 }
 

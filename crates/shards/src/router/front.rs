@@ -15,6 +15,7 @@ use quorate_api::versioned::first;
 use quorate_api::{Consistency, Error, Session};
 use quorate_env::Env;
 use quorate_env::tasks::Task;
+use quorate_node::RootHub;
 use quorate_node::shards::Layout;
 use tokio::sync::{mpsc, oneshot, watch};
 
@@ -62,6 +63,7 @@ pub struct MainThread {
     /// The jobs for the main thread: at most a few for each shard, and large values to be freed.
     jobs: mpsc::UnboundedSender<Job>,
     node_wide: NodeState,
+    hub: RootHub,
     request_timeout: Duration,
     consistency: Consistency,
 }
@@ -77,6 +79,7 @@ impl MainThread {
     /// layout of `machine` must have at least one shard.
     pub fn new(clients: &Clients, machine: Machine) -> (Self, Task) {
         let env = clients.shared.env.clone();
+        let hub = machine.root().offer_hub();
         let host = Host { env: env.clone(), machine };
         let (published, view) = watch::channel(View::of(&host));
         let route_changes = watch::Sender::new(());
@@ -107,6 +110,7 @@ impl MainThread {
             route_changes,
             jobs,
             node_wide: routes.node_wide.clone(),
+            hub,
             request_timeout: routes.request_timeout,
             consistency: routes.consistency,
         };
@@ -175,6 +179,10 @@ impl ShardAccess for MainThread {
 }
 
 impl RootServices for MainThread {
+    fn hub(&self) -> RootHub {
+        self.hub.clone()
+    }
+
     fn request_timeout(&self) -> Duration {
         self.request_timeout
     }

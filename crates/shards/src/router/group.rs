@@ -10,7 +10,7 @@ use quorate_api::prefix::PrefixSet;
 use quorate_api::scope::ScopedSession;
 use quorate_api::tracking::TrackingStats;
 use quorate_api::{Api, Consistency};
-use quorate_node::Node;
+use quorate_node::{Node, RootHub};
 
 /// Status that a shard member publishes periodically, so that the router can read the status
 /// without waiting for the member's thread.
@@ -31,6 +31,8 @@ pub(super) trait RootServices {
     fn caches(&self) -> Arc<PrefixSet>;
     fn format(&self) -> u64;
     fn free(&self, garbage: Box<dyn Send>);
+    /// Returns the handle through which routers publish the messages of scripts.
+    fn hub(&self) -> RootHub;
 }
 
 /// A local member of a Raft group. [`Node`] implements this trait, and tests use a fake.
@@ -112,5 +114,9 @@ impl RootServices for Node {
 
     fn free(&self, garbage: Box<dyn Send>) {
         Api::free(self, garbage);
+    }
+
+    fn hub(&self) -> RootHub {
+        self.offer_hub()
     }
 }

@@ -20,13 +20,12 @@ use quorate_api::versioned::first;
 use quorate_api::{Answer, Args, Call, Error, Transaction};
 use quorate_env::Env;
 use quorate_env::clock::Sleep;
-use quorate_keyspace::reply_size::bytes_of;
 use tokio::sync::watch;
 
 use super::client_table::BATCH_BYTES;
 use super::exchange::{
     Batch, BoxedRequest, Event, Exchange, Request, Response, SessionId, SessionSettings,
-    SessionWaker, WaitState, weight_of, weight_of_transaction,
+    SessionWaker, WaitState, weight_of, weight_of_response, weight_of_transaction,
 };
 use super::group::Group;
 use super::returns::{PopReturns, SentPops};
@@ -424,6 +423,7 @@ impl Relay {
             (BoxedRequest::CutShort, _) => client.session.cut_short(),
             (BoxedRequest::Withdraw, _) => client.session.withdraw(),
             (BoxedRequest::Discard, _) => client.session.discard(),
+            (BoxedRequest::ReturnMessages, _) => client.session.hold_messages(),
             (BoxedRequest::Recipient(recipient), _) => {
                 recipient.into_iter().for_each(|it| client.session.set_recipient(it));
             }
@@ -585,19 +585,20 @@ impl Client {
     /// Wraps `answer` in a response, and reserves memory for it if it is large. The member has
     /// already admitted the answer to the node's buffer pool.
     #[inline]
-    fn build_response(&self, answer: Answer, is_write: bool, member: &dyn Group) -> Response {
+    fn build_response(&mut self, answer: Answer, is_write: bool, member: &dyn Group) -> Response {
         // The member stopped because its shard moved away, for example while this node was stalled.
         // The node itself keeps running, so let the router retry on another member.
         if matches!(answer, Err(Error::Stopped { .. })) && member.was_removed() {
             return Err(Error::moved()).into();
         }
         let execution_time = self.session.execution_time(0);
-        let bytes = answer.as_ref().map_or(0, bytes_of);
+        let messages = if is_write { self.session.take_messages().into() } else { Box::default() };
+        let bytes = weight_of_response(&answer, &messages);
         if bytes < LARGE_RESPONSE_BYTES {
-            return Response { answer, execution_time, reservation: None };
+            return Response { answer, execution_time, reservation: None, messages };
         }
         let mut reservation = self.signal.reserve(bytes);
         reservation.is_read = !is_write;
-        Response { answer, execution_time, reservation: Some(reservation) }
+        Response { answer, execution_time, reservation: Some(reservation), messages }
     }
 }

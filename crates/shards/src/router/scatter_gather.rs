@@ -171,7 +171,7 @@ impl ScatterGather {
         }
         if let Merger::Index(lookup) = self.merger {
             let answer = lookup.finish(kind, &self.parts, answers, routes);
-            return Response { answer, execution_time, reservation: None };
+            return Response { execution_time, ..answer.into() };
         }
         let answer = match self.failure(kind, &answers) {
             Some(failure) => {
@@ -186,7 +186,7 @@ impl ScatterGather {
                 })
             }
         };
-        Response { answer, execution_time, reservation: None }
+        Response { execution_time, ..answer.into() }
     }
 
     /// Returns the error for the whole command if any part has failed. If some part of a write may

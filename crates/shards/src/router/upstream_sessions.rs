@@ -22,7 +22,10 @@ use super::part::{Part, PartScope, first_slot_of};
 use super::routes::{ROOT_UPSTREAM, Routes, UpstreamId};
 use super::saved_request::{SavedRequest, Work};
 use super::script_cache::{Sha, SharedScripts};
-use super::submission::Submission;
+use super::submission::{Kind, Submission};
+
+/// The first cluster format in which every node understands [`BoxedRequest::ReturnMessages`].
+const RETURN_MESSAGES_FORMAT: u64 = 7;
 
 /// The capacity to which a session's oversized queue of in-flight requests shrinks when it becomes
 /// empty.
@@ -45,6 +48,8 @@ pub(super) struct UpstreamSession {
     /// that one. Stale reads are upgraded to linearizable reads until a request succeeds on this
     /// member or the member has caught up, so that the client never sees older data.
     may_lag: bool,
+    /// The member returns the messages of the client's scripts, instead of publishing them.
+    pub(super) returns_messages: bool,
 }
 
 pub(super) struct UpstreamSessions {
@@ -113,6 +118,7 @@ impl UpstreamSessions {
                         sent: VecDeque::new(),
                         sent_settings: None,
                         may_lag,
+                        returns_messages: false,
                     },
                 );
                 index
@@ -202,6 +208,23 @@ impl UpstreamSessions {
         }
     }
 
+    /// Asks the member on `upstream` to return the messages of the client's scripts, unless it
+    /// already does so or may be too old.
+    fn request_messages(&mut self, routes: &mut Routes, upstream: UpstreamId) {
+        let Some(session) = self.find(upstream) else { return };
+        if session.returns_messages || routes.root.format() < RETURN_MESSAGES_FORMAT {
+            return;
+        }
+        session.returns_messages = true;
+        match &mut self.root {
+            Some(root) if upstream == ROOT_UPSTREAM => root.hold_messages(),
+            _ => {
+                routes.queue_boxed(upstream, self.id, BoxedRequest::ReturnMessages);
+                routes.rounds.allow_wait();
+            }
+        }
+    }
+
     /// Sends the part of `submission` that `part_id` identifies to the member on `upstream`.
     #[inline]
     pub(super) fn send(
@@ -211,7 +234,8 @@ impl UpstreamSessions {
         submission: &mut Submission,
         part_id: PartId,
     ) {
-        let Submission { saved: Some(saved), parts, attached_scripts, .. } = submission else {
+        let Submission { saved: Some(saved), parts, kind, attached_scripts, .. } = submission
+        else {
             return;
         };
         let Some(part) = parts.all_mut().get_mut(part_id.1) else { return };
@@ -223,6 +247,9 @@ impl UpstreamSessions {
         }
         let id = self.id;
         let scope = part.scope();
+        if *kind == Kind::Script && scope.is_some() {
+            self.request_messages(routes, upstream);
+        }
         let root = if upstream == ROOT_UPSTREAM { self.root.as_mut() } else { None };
         let (call, new_args) = match (&saved.work, rewrite) {
             (Work::Command(command), Rewrite::Unchanged) => {

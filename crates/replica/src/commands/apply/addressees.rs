@@ -23,6 +23,8 @@ pub(crate) struct ReplyRecipients {
     own: NodeId,
     /// The base of the numbers that this process assigns to forwarded writes.
     epoch: u64,
+    /// True if this process has proposed the entry.
+    has_proposed: bool,
     /// The clients of an entry that this node has proposed.
     proposer: IntoIter<ReplyHandle>,
     /// This node's clients in the forwarded batch whose writes are being applied.
@@ -30,7 +32,7 @@ pub(crate) struct ReplyRecipients {
     /// For this node's group commit: how many replies the entry produces, and since when their
     /// clients have waited.
     pub(crate) answered: Option<(usize, Mono)>,
-    /// The messages that the scripts of this node's clients publish.
+    /// The messages of scripts that this node must publish.
     pub(crate) messages: Vec<Message>,
     /// This node's batches that should have been applied before the batches in this entry. They
     /// were lost, and will never be applied.
@@ -57,6 +59,7 @@ impl ReplyRecipients {
         Self {
             own,
             epoch,
+            has_proposed: true,
             messages: ours.messages,
             answered: Some((ours.answers, ours.since)),
             proposer: ours.batch.reply_handles.into_iter(),
@@ -124,19 +127,28 @@ impl ReplyRecipients {
         self.flushes.extend(flushes.into_iter().map(flushed));
     }
 
-    /// Records the logged `messages` of a request, if this process has forwarded the request. A
-    /// replay of the log therefore publishes nothing.
+    /// Records the logged `messages` of a request, if this process has submitted the request. A
+    /// replay of the log therefore publishes nothing. A shard router receives the messages with its
+    /// reply, unless the request has timed out or the router's session has ended.
     pub(crate) fn note_messages(
         &mut self,
         owner: ReplyDestination,
         messages: Vec<Message>,
         writes: &PendingWrites,
     ) {
-        if let ReplyDestination::Origin { node, forward } = owner
-            && node == self.own
-            && writes.has_assigned(self.epoch, forward)
-        {
-            self.messages.extend(messages);
+        let is_ours = match owner {
+            ReplyDestination::Proposer => self.has_proposed,
+            ReplyDestination::Origin { node, forward } => {
+                node == self.own && writes.has_assigned(self.epoch, forward)
+            }
+            ReplyDestination::Ticket(_) => false,
+        };
+        if !is_ours {
+            return;
+        }
+        match self.peek(owner).filter(|reply_handle| reply_handle.holds_messages()) {
+            Some(reply_handle) => reply_handle.attach_messages(messages),
+            None => self.messages.extend(messages),
         }
     }
 

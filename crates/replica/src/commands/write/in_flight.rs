@@ -204,7 +204,10 @@ impl InFlightWrites {
 
     /// True if a write may have messages, which no other member can publish.
     pub(crate) fn has_messages(&self) -> bool {
-        self.proposed.iter().any(|entry| !entry.messages.is_empty())
+        let has_routed_scripts = |batch: &LocalWriteBatch| {
+            batch.work.scripts > 0 && batch.reply_handles.iter().any(ReplyHandle::holds_messages)
+        };
+        self.proposed.iter().any(|it| !it.messages.is_empty() || has_routed_scripts(&it.batch))
             || self.forwarded.values().any(|sent| sent.batch.work.scripts > 0)
     }
 

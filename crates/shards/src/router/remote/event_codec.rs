@@ -8,15 +8,14 @@ use quorate_api::audit::{Category, Record};
 use quorate_api::functions::RunningFunction;
 use quorate_api::limits::OUTPUT_BYTES_MAX;
 use quorate_api::reply::ReplyCause;
-use quorate_api::{Answer, OwnedArgs, Reply};
+use quorate_api::{Answer, Message, OwnedArgs, Reply, Topic, TopicKind};
 use quorate_keyspace::reply_codec;
-use quorate_keyspace::reply_size::bytes_of;
 use quorate_node::shards::links::{DecodeError, WireReader, failure, put_bytes, put_varint};
 
 use super::request_codec::{put_actor, put_session, read_actor, read_copy, read_session};
 use crate::fields::{put_list, put_option, put_time, read_list, read_option, read_size, read_time};
 use crate::machine::connections::LARGEST_MESSAGE_BYTES;
-use crate::router::exchange::{SessionId, WaitState};
+use crate::router::exchange::{SessionId, WaitState, weight_of_response};
 
 /// The maximum size of an encoded reply. A larger reply would exceed every client's output limit
 /// anyway, so it is replaced with an error.
@@ -30,6 +29,8 @@ const RESOLVED: u8 = 4;
 const RETIRED: u8 = 5;
 const PROBE: u8 = 6;
 const DISCONNECT: u8 = 7;
+/// Only sent to a session that has asked for the messages of its scripts.
+const ANSWER_WITH_MESSAGES: u8 = 8;
 /// The tag of a response that contains a reply. The tags of failed requests start at 10.
 const REPLY: u8 = 0;
 
@@ -62,7 +63,12 @@ pub(super) struct MemberMessage {
 /// The wire form of a member's response or notification, without the local memory reservation.
 #[derive(Debug, PartialEq)]
 pub(super) enum RemoteEvent {
-    Answer { answer: Answer, execution_time: Duration, large: Option<LargeResponse> },
+    Answer {
+        answer: Answer,
+        execution_time: Duration,
+        large: Option<LargeResponse>,
+        messages: Box<[Message]>,
+    },
     Waiting(WaitState),
     Invalidation(Option<Vec<Bytes>>),
     Resolved(OwnedArgs),
@@ -79,7 +85,7 @@ pub(super) struct LargeResponse {
     /// read the response.
     pub(super) ticket: usize,
     /// The size of the response. It is not transmitted, because each end computes it from the
-    /// reply.
+    /// reply and the messages.
     pub(super) bytes: usize,
     pub(super) is_read: bool,
 }
@@ -151,8 +157,13 @@ pub(crate) fn decode_everything(bytes: &Bytes) {
 impl RemoteEvent {
     fn put(&self, out: &mut Vec<u8>) {
         match self {
-            Self::Answer { answer, execution_time, large } => {
-                out.push(ANSWER);
+            Self::Answer { answer, execution_time, large, messages } => {
+                if messages.is_empty() {
+                    out.push(ANSWER);
+                } else {
+                    out.push(ANSWER_WITH_MESSAGES);
+                    put_list(out, &**messages, put_message);
+                }
                 match answer {
                     Ok(reply) => put_reply(out, reply),
                     Err(error) => failure::encode(error, out),
@@ -187,7 +198,11 @@ impl RemoteEvent {
 
     fn read(reader: &mut WireReader) -> Result<Self, DecodeError> {
         Ok(match reader.u8()? {
-            ANSWER => {
+            tag @ (ANSWER | ANSWER_WITH_MESSAGES) => {
+                let messages = match tag {
+                    ANSWER => Box::default(),
+                    _ => read_list(reader, read_message)?.into(),
+                };
                 let answer = match reader.u8()? {
                     REPLY => Ok(read_reply(reader)?),
                     tag => Err(failure::decode(tag, reader)?),
@@ -195,10 +210,10 @@ impl RemoteEvent {
                 let execution_time = read_time(reader)?;
                 let large = read_option(reader, |reader| {
                     let ticket = read_size(reader)?;
-                    let bytes = answer.as_ref().map_or(0, bytes_of);
+                    let bytes = weight_of_response(&answer, &messages);
                     Ok(LargeResponse { ticket, bytes, is_read: reader.bool()? })
                 })?;
-                Self::Answer { answer, execution_time, large }
+                Self::Answer { answer, execution_time, large, messages }
             }
             WAITING => Self::Waiting(
                 *WAIT_STATES.get(usize::from(reader.u8()?)).ok_or(DecodeError::Range)?,
@@ -213,6 +228,18 @@ impl RemoteEvent {
             tag => return Err(DecodeError::Tag(tag.into())),
         })
     }
+}
+
+fn put_message(out: &mut Vec<u8>, Message { topic, payload }: &Message) {
+    out.push((topic.kind == TopicKind::ShardChannel).into());
+    put_bytes(out, &topic.name);
+    put_bytes(out, payload);
+}
+
+fn read_message(reader: &mut WireReader) -> Result<Message, DecodeError> {
+    let kind = if reader.bool()? { TopicKind::ShardChannel } else { TopicKind::Channel };
+    let topic = Topic::named(kind, &reader.bytes()?).map_err(|_| DecodeError::Range)?;
+    Ok(Message { topic, payload: read_copy(reader)? })
 }
 
 /// Encodes a reply with a length prefix. The prefix has a fixed width of four bytes, because it is

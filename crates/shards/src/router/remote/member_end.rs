@@ -279,7 +279,7 @@ impl MemberEnd {
     /// the reserved bytes to `weight`.
     fn detach_reservation(&mut self, event: Event, weight: &mut usize) -> RemoteEvent {
         match event {
-            Event::Answer(Response { answer, execution_time, reservation, .. }) => {
+            Event::Answer(Response { answer, execution_time, reservation, messages }) => {
                 let large = reservation.map(|reservation| {
                     let ticket = self.sending.end;
                     let bytes = reservation.bytes;
@@ -293,7 +293,7 @@ impl MemberEnd {
                 // so that the router retries the command on another member.
                 let is_stopped = matches!(answer, Err(Error::Stopped { .. }));
                 let answer = if is_stopped { Err(Error::moved()) } else { answer };
-                RemoteEvent::Answer { answer, execution_time, large }
+                RemoteEvent::Answer { answer, execution_time, large, messages }
             }
             Event::Resolved(ids) => RemoteEvent::Resolved(ids),
             Event::Retired => RemoteEvent::Retired,

@@ -42,6 +42,7 @@ const END_TRACKING: u8 = 11;
 const RECIPIENT: u8 = 12;
 const WITHDRAW: u8 = 13;
 const DISCARD: u8 = 14;
+const RETURN_MESSAGES: u8 = 15;
 
 #[derive(Debug)]
 pub(super) enum RouterMessage {
@@ -180,6 +181,7 @@ fn put_boxed(out: &mut Vec<u8>, boxed: &BoxedRequest) {
         BoxedRequest::Withdraw => out.push(WITHDRAW),
         BoxedRequest::Discard => out.push(DISCARD),
         BoxedRequest::Recipient(_) => out.push(RECIPIENT),
+        BoxedRequest::ReturnMessages => out.push(RETURN_MESSAGES),
         BoxedRequest::Close => out.push(CLOSE),
         BoxedRequest::BeginTracking => out.push(BEGIN_TRACKING),
         BoxedRequest::TrackKeys(keys) => {
@@ -221,6 +223,7 @@ fn read_boxed(reader: &mut WireReader, tag: u8) -> Result<BoxedRequest, DecodeEr
         WITHDRAW => BoxedRequest::Withdraw,
         DISCARD => BoxedRequest::Discard,
         RECIPIENT => BoxedRequest::Recipient(None),
+        RETURN_MESSAGES => BoxedRequest::ReturnMessages,
         CLOSE => BoxedRequest::Close,
         BEGIN_TRACKING => BoxedRequest::BeginTracking,
         TRACK_KEYS => {

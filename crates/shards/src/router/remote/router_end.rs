@@ -245,9 +245,9 @@ impl RouterEnd {
         event: RemoteEvent,
     ) -> Option<Event> {
         Some(match event {
-            RemoteEvent::Answer { answer, execution_time, large } => {
+            RemoteEvent::Answer { answer, execution_time, large, messages } => {
                 let response = self.on_answer(exchange, id, answer, large);
-                Event::Answer(Response { execution_time, ..response })
+                Event::Answer(Response { execution_time, messages, ..response })
             }
             RemoteEvent::Resolved(ids) => Event::Resolved(ids),
             RemoteEvent::Retired => Event::Retired,

@@ -16,7 +16,8 @@ use quorate_api::functions::RunningFunction;
 use quorate_api::limits::VALUE_BYTES_MAX;
 use quorate_api::scope::Scope;
 use quorate_api::{
-    Consistency, Idempotency, OwnedArgs, OwnedCall, Reply, Span, Transaction, Watch,
+    Consistency, Idempotency, Message, OwnedArgs, OwnedCall, Reply, Span, Topic, TopicKind,
+    Transaction, Watch,
 };
 use quorate_env::clock::Sleep;
 use quorate_env::local::Network;
@@ -262,6 +263,7 @@ fn every_boxed_request() -> Batch {
         BoxedRequest::CutShort,
         BoxedRequest::Withdraw,
         BoxedRequest::Discard,
+        BoxedRequest::ReturnMessages,
         BoxedRequest::BeginTracking,
         BoxedRequest::TrackKeys(OwnedArgs::new(["a", "b"])),
         BoxedRequest::TrackPrefixes(vec![Bytes::new(), "p".into()]),
@@ -274,12 +276,25 @@ fn every_boxed_request() -> Batch {
 fn every_event() -> MemberMessage {
     let reply = Reply::Array(vec![Reply::bulk(b"x"), Reply::wrong_type()]);
     let large = Some(LargeResponse { ticket: 400, bytes: bytes_of(&reply), is_read: true });
+    let message = |kind| Message { topic: Topic { kind, name: "c".into() }, payload: "m".into() };
     let events = [
-        RemoteEvent::Answer { answer: Ok(reply), execution_time: Duration::from_millis(3), large },
+        RemoteEvent::Answer {
+            answer: Ok(reply),
+            execution_time: Duration::from_millis(3),
+            large,
+            messages: Box::default(),
+        },
+        RemoteEvent::Answer {
+            answer: Ok(Reply::Nil),
+            execution_time: Duration::ZERO,
+            large: None,
+            messages: [TopicKind::Channel, TopicKind::ShardChannel].map(message).into(),
+        },
         RemoteEvent::Answer {
             answer: Err(Error::moved()),
             execution_time: Duration::ZERO,
             large: None,
+            messages: Box::default(),
         },
         RemoteEvent::Waiting(WaitState::Unserved),
         RemoteEvent::Invalidation(None),
@@ -323,8 +338,12 @@ fn a_command_and_its_response_have_a_fixed_encoding() {
         RouterMessage::Work { released_tickets: vec![], batch: call(&[b"GET", b"k"]) }.encode(),
         bytes
     );
-    let event =
-        RemoteEvent::Answer { answer: Ok(Reply::Nil), execution_time: Duration::ZERO, large: None };
+    let event = RemoteEvent::Answer {
+        answer: Ok(Reply::Nil),
+        execution_time: Duration::ZERO,
+        large: None,
+        messages: Box::default(),
+    };
     let message = MemberMessage {
         batches: 1,
         applied: 7,

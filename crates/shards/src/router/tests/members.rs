@@ -299,6 +299,10 @@ struct MemberSession {
 }
 
 impl RootServices for Member {
+    fn hub(&self) -> quorate_node::RootHub {
+        quorate_node::RootHub::default()
+    }
+
     fn request_timeout(&self) -> Duration {
         REQUEST_TIMEOUT
     }

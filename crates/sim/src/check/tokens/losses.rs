@@ -25,8 +25,6 @@ pub struct Incidents {
     pub log_lost_until: SimTime,
     /// A pop may pass through a second node, whose death also loses the element.
     pub has_relays: bool,
-    /// When a leader was last elected.
-    pub last_election: SimTime,
     /// The bytes that the nodes wrote to each client address, whether or not the client read them.
     pub written: BTreeMap<String, Vec<u8>>,
 }

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use super::order::is_ordered_message;
 use super::{ContainerOps, Incidents};
 use crate::check::violation::Violation;
 use crate::ledger::Record;
@@ -12,22 +13,23 @@ use crate::ledger::Record;
 const REPAIR_TIME: Duration = Duration::from_secs(3);
 
 pub(super) fn check(uses: &ContainerOps<'_>, incidents: &Incidents) -> Vec<Violation> {
-    uses.subscriptions.iter().filter_map(|it| missed(uses, it, incidents.has_relays)).collect()
+    uses.subscriptions.iter().filter_map(|it| missed(uses, it, incidents)).collect()
 }
 
 /// Finds a message that `subscription` lacks, although it has a later message of the same
 /// connection, or was still open at the end of the run.
-fn missed(uses: &ContainerOps<'_>, subscription: &Record, has_relays: bool) -> Option<Violation> {
+fn missed(
+    uses: &ContainerOps<'_>,
+    subscription: &Record,
+    incidents: &Incidents,
+) -> Option<Violation> {
     let received: BTreeSet<_> = subscription.tokens().iter().collect();
     let puts = subscription.tokens().iter().filter_map(|token| uses.puts.get(token));
-    // A node without a replica of the shard lets another node send its scripts' messages.
-    let is_direct = |put: &Record| !has_relays || !put.is_script();
-    let direct = puts.filter(|put| is_direct(put));
-    let last_received: BTreeMap<_, _> = direct.map(|put| (&put.route, put.sent)).collect();
+    let ordered = puts.filter(|put| is_ordered_message(put, incidents));
+    let last_received: BTreeMap<_, _> = ordered.map(|put| (&put.route, put.sent)).collect();
     let open_at = subscription.answered.filter(|_| subscription.answer.number() == Some(1));
     let (token, put) = uses.puts.iter().find(|(token, put)| {
-        let is_overtaken =
-            is_direct(put) && last_received.get(&put.route).is_some_and(|last| put.sent < *last);
+        let is_overtaken = last_received.get(&put.route).is_some_and(|last| put.sent < *last);
         let is_overdue = put.answered.zip(open_at).is_some_and(|(a, b)| a.at + REPAIR_TIME < b.at);
         put.is_done()
             && put.sent > subscription.sent

@@ -26,12 +26,8 @@ pub(super) fn check(
     let mut found = Vec::new();
     for subscription in &uses.subscriptions {
         let puts = subscription.tokens().iter().filter_map(|token| uses.puts.get(token).copied());
-        // A node without a replica of the shard lets another node send its scripts' messages.
-        let (relayed, own): (Vec<_>, _) =
-            puts.partition(|put| incidents.has_relays && put.is_script());
-        let relayed = relayed.into_iter().filter(|put| put.sent.at > incidents.last_election);
-        found.extend(inversion(own, Scope::Connection));
-        found.extend(inversion(relayed.collect(), Scope::Connection));
+        let ordered = puts.filter(|put| is_ordered_message(put, incidents));
+        found.extend(inversion(ordered.collect(), Scope::Connection));
     }
     for (search, token) in &uses.searches {
         let Some(put) = uses.puts.get(token).filter(|put| put.is_done()) else { continue };
@@ -66,6 +62,12 @@ pub(super) fn check(
         Scope::AllClients,
     ));
     found
+}
+
+/// Returns whether the message of `put` must follow its connection's earlier messages. If a script
+/// fails with an unknown outcome, a shard publishes its message without waiting for other shards.
+pub(super) fn is_ordered_message(put: &Record, incidents: &Incidents) -> bool {
+    put.is_done() || !put.is_script() || !incidents.has_relays
 }
 
 /// Reports `put` if its reply contradicts the `length` of the log up to its `token`.

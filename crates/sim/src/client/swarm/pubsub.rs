@@ -7,11 +7,19 @@ use crate::ledger::{Container, ContainerKind, Effect, Request};
 
 const APPEND_AND_PUBLISH: &str = "local length = redis.call('RPUSH', KEYS[1], ARGV[1]) \
     redis.call('PUBLISH', ARGV[2], ARGV[3]) return length";
+/// Writes that are too few to mark their entry as long, but exceed the event loop's work budget.
+/// Each replica rolls the entry back, and applies it again on a worker thread.
+const EXCEED_BUDGET: &str = "local all = {} for n = 1, 5000 do all[n] = 'v' end \
+    local key = KEYS[1] .. '.work' redis.call('RPUSH', key, unpack(all)) \
+    redis.call('LPOP', key, 4900) redis.call('DEL', key)";
 
-fn publish_from_script(session: &Session, tag: &str, channel: &Container) -> Request {
-    let (log, stored, sent) = (session.log(tag), session.token(), session.token());
+fn publish_from_script(session: &Session, channel: &Container) -> Request {
+    let (log, stored, sent) = (session.log(&session.tag()), session.token(), session.token());
     let args = [&*log.name, &stored.to_string(), &channel.name, &sent.to_string()];
-    Request::new(&[&["EVAL", APPEND_AND_PUBLISH, "1"], &args[..]].concat())
+    // That work is slow to simulate, so all clients together request it only twice in each round.
+    let is_long = session.one_in(4) && session.claim(&format!("long publish {}", session.below(2)));
+    let script = format!("{} {APPEND_AND_PUBLISH}", if is_long { EXCEED_BUDGET } else { "" });
+    Request::new(&[&["EVAL", script.trim_start(), "1"], &args[..]].concat())
         .with(&log, Effect::Put(stored))
         .with(channel, Effect::Put(sent))
 }
@@ -22,9 +30,8 @@ fn publish(session: &Session, channel: &Container) -> Request {
 }
 
 pub(super) async fn step(session: &mut Session) -> Option<()> {
-    // The scripts of different shards run concurrently, so each tag has its own channel.
-    let (tag, uses_scripts) = (session.tag(), session.one_in(4));
-    let name = if uses_scripts { format!("{tag}scripted") } else { "news".to_owned() };
+    let uses_scripts = session.one_in(4);
+    let name = if uses_scripts { "scripted" } else { "news" };
     let channel = Container { name: name.into(), shape: ContainerKind::Channel };
     if session.claim(&channel.name) {
         let (subscriber, channel) = (session.sibling(), channel.clone());
@@ -38,7 +45,7 @@ pub(super) async fn step(session: &mut Session) -> Option<()> {
         let message = publish(session, &channel);
         // A message from a transaction proves that the whole transaction has taken effect.
         session.post(match session.one_in(2) {
-            _ if uses_scripts && !session.one_in(3) => publish_from_script(session, &tag, &channel),
+            _ if uses_scripts && !session.one_in(3) => publish_from_script(session, &channel),
             true => Request::transaction([session.push(&session.log(&session.tag())), message]),
             false => message,
         });
