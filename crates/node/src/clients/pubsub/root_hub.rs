@@ -44,6 +44,8 @@ pub(super) struct Shared {
     charge: Charge,
     /// The number of messages that were dropped, for example because the queue was full.
     lost: usize,
+    /// True once a script of this node's clients has published.
+    pub(super) has_script_messages: bool,
     waker: Option<Waker>,
 }
 
